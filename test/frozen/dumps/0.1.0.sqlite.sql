@@ -3,7 +3,7 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key,
     version integer not null, readable_from integer not null,
     store_id text not null default (lower(hex(randomblob(16)))));
-INSERT INTO holdfast_schema VALUES(1,1,1,'2a1527052b319186738a5b920f6ff8a3');
+INSERT INTO holdfast_schema VALUES(1,1,1,'bc7820274cb6a1555887015e95b9cc93');
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -15,53 +15,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   vacated_at_ms integer,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798842411342,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798842411342,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1798842411773,600000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411803);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411803);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411805);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411805);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411805);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411805);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411806);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:20975:24:1814d1b2-b143',2,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',1798842411806);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:20975:24:1814d1b2-b143','host:20975:24:1814d1b2-b143',1,1798842421860,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:20975:25:1814d1b2-b143',2,1798842421863,10000,NULL,1798842411807);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:20975:25:1814d1b2-b143','host:20975:25:1814d1b2-b143',1,1798842421858,10000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411352);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411353);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411353);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411353);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411353);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411353);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411354);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:20975:15:1814d1b2-b143',1,0,10000,NULL,1798842411354);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411808);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411808);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411808);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411808);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411809);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411809);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411809);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:20975:26:1814d1b2-b143',2,1798842421874,10000,NULL,1798842411809);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:20975:26:1814d1b2-b143','host:20975:26:1814d1b2-b143',1,1798842421867,10000,NULL,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:20975:23:1814d1b2-b143','host:20975:23:1814d1b2-b143',1,1798842421840,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',NULL);
-INSERT INTO holdfast_lease VALUES('work-runners/members','host:20975:22:1814d1b2-b143','host:20975:22:1814d1b2-b143',1,1798842421840,10000,'ed0a33d0-743b-4ef9-a317-97044e59e849',NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1799079578303,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1799079578303,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/checkout','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/child','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/index','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('drained','work/report','drain',1,1799079579819,600000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579977);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579977);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:19912:24:4bc8987e-7847',2,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:19912:24:4bc8987e-7847','host:19912:24:4bc8987e-7847',1,1799079590206,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079579978);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079579999);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580007);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580007);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580007);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580007);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580007);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:19912:25:4bc8987e-7847',2,1799079590226,10000,NULL,1799079580008);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:19912:25:4bc8987e-7847','host:19912:25:4bc8987e-7847',1,1799079590195,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578368);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:19912:15:4bc8987e-7847',1,0,10000,NULL,1799079578369);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580008);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580008);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580026);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580027);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580027);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580027);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580027);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:19912:26:4bc8987e-7847',2,1799079590247,10000,NULL,1799079580027);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:19912:26:4bc8987e-7847','host:19912:26:4bc8987e-7847',1,1799079590243,10000,NULL,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:19912:23:4bc8987e-7847','host:19912:23:4bc8987e-7847',1,1799079590125,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',NULL);
+INSERT INTO holdfast_lease VALUES('work-runners/members','host:19912:22:4bc8987e-7847','host:19912:22:4bc8987e-7847',1,1799079590125,10000,'ae8b9b96-e500-458c-a691-dfe471c53ebd',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -69,9 +69,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('497b260b-309a-4d9a-a0c7-32a4fee08e84',1,1798842421298,10000);
-INSERT INTO holdfast_heartbeat VALUES('01604ab3-fd7d-4d87-99f3-292fe6a074a8',4,1798842421467,10000);
-INSERT INTO holdfast_heartbeat VALUES('ed0a33d0-743b-4ef9-a317-97044e59e849',4,1798842421860,10000);
+INSERT INTO holdfast_heartbeat VALUES('ad7a69a7-62ff-4398-8064-45c63f846703',1,1799079588050,10000);
+INSERT INTO holdfast_heartbeat VALUES('cd8cc389-229c-4645-83bd-357f9b1c7514',4,1799079588772,10000);
+INSERT INTO holdfast_heartbeat VALUES('ae8b9b96-e500-458c-a691-dfe471c53ebd',4,1799079590206,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -82,23 +82,23 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('command/cook/do','asking~2ra8omraor','',0,'inbox/kitchen/tickets',1798842411754,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('command/cook/do','cancelled~20bt76y0d0','',0,'inbox/kitchen/tickets',1798842411759,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798842411630,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798842411619,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2ra8omraor/cook:do','tickets',1,NULL,1798842411753,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~20bt76y0d0/cook:do','tickets',1,NULL,1798842411759,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798842411359,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2ra8omraor','',0,NULL,1798842411756,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2ra8omraor','cook/do',0,NULL,1798842411756,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~20bt76y0d0','',0,NULL,1798842411759,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~20bt76y0d0','cook/do',0,NULL,1798842411759,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('command/cook/do','asking~199jttjon4','',0,'inbox/kitchen/tickets',1799079579702,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('command/cook/do','cancelled~158x8lpv3z','',0,'inbox/kitchen/tickets',1799079579739,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1799079579405,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1799079579384,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~199jttjon4/cook:do','tickets',1,NULL,1799079579702,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~158x8lpv3z/cook:do','tickets',1,NULL,1799079579736,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1799079578383,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~199jttjon4','',0,NULL,1799079579702,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~199jttjon4','cook/do',0,NULL,1799079579702,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~158x8lpv3z','',0,NULL,1799079579739,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~158x8lpv3z','cook/do',0,NULL,1799079579739,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798842411815000,'host:20975:21:1814d1b2-b143/1');
+INSERT INTO holdfast_fence VALUES('import',1799079580053000,'host:19912:21:4bc8987e-7847/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -112,8 +112,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798842411974,NULL,'95aa28ca-be7c-4461-b3df-dcaaadda49b2','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2d35cebc1-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~8-VLdZAP",1798842411968001]],"alive":[["berlin~8-VLdZAP",1798842411968001,{"at":"01a2d35cebc1-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798842411974,NULL,'cd4497d1-e8f2-4ae0-b5e0-5be0ea729b0b','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1799079580663,NULL,'260b4400-8b74-4f21-a2bf-7fee083fe6ab','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2e17fd3d7-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~XmzkiC-h",1799079580630001]],"alive":[["berlin~XmzkiC-h",1799079580630001,{"at":"01a2e17fd3d7-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1799079580663,NULL,'bff5b212-0967-43b0-97d4-6f6f29bdf1d4','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -126,7 +126,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798928811365,1798842411365,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1799165978391,1799079578391,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -168,7 +168,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('9e0fab72-e2c8-4cd9-ba33-2c00c07eae84','inbox/billing',7,1,0,NULL,0,1798842411632,1798842411363,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('e49335a7-2d85-4abe-b50f-7a4d0c5c879a','inbox/billing',7,1,0,NULL,0,1799079579410,1799079578384,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -183,30 +183,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:20975:24:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:20975:25:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:20975:26:1814d1b2-b143');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:20975:26:1814d1b2-b143');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:19912:24:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:19912:25:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:19912:26:4bc8987e-7847');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:19912:26:4bc8987e-7847');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -227,8 +227,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798842411479001,2,1798842411409,1798914927786,'1798842411364','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798842411479002,1,1798842411409,1798842411621,'1798842411364','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1799079578859001,2,1799079578540,1799149895812,'1799079578385','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',0,0,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1799079578859002,1,1799079578540,1799079579385,'1799079578385','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,0,0,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -252,10 +252,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   rejected_mark text,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(14876005834798,'replies','sagas',8,'2a1527052b319186738a5b920f6ff8a3.0',NULL);
-INSERT INTO holdfast_queue_group VALUES(44844069207619,'orders','billing',8,'2a1527052b319186738a5b920f6ff8a3.0',NULL);
-INSERT INTO holdfast_queue_group VALUES(68124966852469,'orders','mail',8,'2a1527052b319186738a5b920f6ff8a3.0',NULL);
-INSERT INTO holdfast_queue_group VALUES(124516084832926,'tickets','kitchen',8,'2a1527052b319186738a5b920f6ff8a3.0',NULL);
+INSERT INTO holdfast_queue_group VALUES(24454432055831,'orders','mail',8,'bc7820274cb6a1555887015e95b9cc93.0',NULL);
+INSERT INTO holdfast_queue_group VALUES(57606734328527,'orders','billing',8,'bc7820274cb6a1555887015e95b9cc93.0',NULL);
+INSERT INTO holdfast_queue_group VALUES(77328405393240,'replies','sagas',8,'bc7820274cb6a1555887015e95b9cc93.0',NULL);
+INSERT INTO holdfast_queue_group VALUES(119324719142316,'tickets','kitchen',8,'bc7820274cb6a1555887015e95b9cc93.0',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -287,12 +287,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   expires_at_ms integer,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798842411360,1798842411409,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(1,1798842411363,1798842411409,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(2,1798842411364,1798842411409,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(3,1798842411364,1798842411409,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(4,1798842411687,1798842411747,11,0,'tickets','asking~2ra8omraor/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2ra8omraor","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
-INSERT INTO holdfast_queue_message VALUES(5,1798842411687,1798842411747,15,0,'tickets','cancelled~20bt76y0d0/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~20bt76y0d0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(0,1799079578384,1799079578540,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(1,1799079578384,1799079578540,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(2,1799079578385,1799079578540,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(3,1799079578385,1799079578540,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(4,1799079579598,1799079579646,11,0,'tickets','asking~199jttjon4/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~199jttjon4","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
+INSERT INTO holdfast_queue_message VALUES(5,1799079579629,1799079579646,15,0,'tickets','cancelled~158x8lpv3z/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~158x8lpv3z","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}',NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -300,10 +300,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(68124966852469,2,1798842411409,1);
-INSERT INTO holdfast_queue_pending VALUES(68124966852469,3,1798842411409,1);
-INSERT INTO holdfast_queue_pending VALUES(68124966852469,0,1798842411409,5);
-INSERT INTO holdfast_queue_pending VALUES(68124966852469,1,1798842411409,7);
+INSERT INTO holdfast_queue_pending VALUES(24454432055831,2,1799079578540,1);
+INSERT INTO holdfast_queue_pending VALUES(24454432055831,3,1799079578540,1);
+INSERT INTO holdfast_queue_pending VALUES(24454432055831,0,1799079578540,5);
+INSERT INTO holdfast_queue_pending VALUES(24454432055831,1,1799079578540,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -343,14 +343,15 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798842411815000,'[{"holder":"host:20975:21:1814d1b2-b143/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798842411815,499679);
+INSERT INTO holdfast_lock VALUES('import',1799079580053000,'[{"holder":"host:19912:21:4bc8987e-7847/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1799079580053,499745);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
   next_sequence integer not null,
+  server_run integer,
   primary key (name, instance)
 ) without rowid;
-INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
+INSERT INTO holdfast_id_counter VALUES('ids',1,4096,0);
 CREATE TABLE IF NOT EXISTS "holdfast_work" (
   incarnation integer not null,
   started_at_ms integer not null,
@@ -414,21 +415,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_work" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_work VALUES(103622603980132,1798842411367,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,1798842411673,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_work VALUES(206125936024417,1798842411368,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798928811571,1798842411588,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(130124124953433,1798842411371,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(259679276199228,1798842411372,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(72454190522976,1798842411372,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(280092426151131,1798842411373,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(204045480757332,1798842411374,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(76502450410120,1798842411375,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798904315379,1798842411678,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(216566886799812,1798842411377,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798890015475,1798842411699,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_work VALUES(270050381251043,1798842411379,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798842411434,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_work VALUES(245245208686619,1798842411379,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798928811379,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(201839906401367,1798842411382,NULL,NULL,NULL,NULL,NULL,0,0,0,'a8180bae-06e3-4430-b255-a8de6d3289d5','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1798928811384,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(131542619445870,1798842411655,NULL,130124124953433,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1798928811677,1798842411681,1798842411676,1,'host:20975:16:1814d1b2-b143',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(166992968783324,1798842411946,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798842411946,NULL,1798842411946,1,'host:20975:22:1814d1b2-b143',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work VALUES(261589554212857,1798842411972,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1798842411972,NULL,1798842411972,1,'host:20975:22:1814d1b2-b143',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(132871389043284,1799079578391,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout','saga',NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,1799079579545,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_work VALUES(134250848103951,1799079578397,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout','saga',NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1799165978970,1799079579036,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(65358887749678,1799079578400,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout','saga',NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1799079579143,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(118596645301457,1799079578400,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout','saga',NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1799079579420,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(181562137201760,1799079578407,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout','saga',NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1799079579420,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(127698385323136,1799079578407,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout','saga',NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1799079579420,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(116364773543615,1799079578413,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout','saga',NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1799079579627,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(133993351064833,1799079578413,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout','saga',NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1799164438324,1799079579627,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(152038991102332,1799079578423,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout','saga',NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1799135567133,1799079579686,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_work VALUES(118015820653936,1799079578424,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout','saga',NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1799079578585,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_work VALUES(210668438840812,1799079578425,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout','saga',NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,NULL,1,0,0,0,0,0,0,0,NULL,NULL,NULL,1799165978425,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(228478456462218,1799079578425,NULL,NULL,NULL,NULL,NULL,0,0,0,'d563d86e-9eaf-4801-af41-c6bb3c0cf2e0','index','saga',NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,NULL,'debounce',1,0,0,0,0,0,0,0,NULL,NULL,NULL,1799165978425,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(90713890188131,1799079579117,NULL,65358887749678,NULL,315360000000,NULL,0,0,0,'parent/child','child','saga','parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,NULL,1,0,0,1,0,0,0,0,NULL,NULL,NULL,1799165979172,1799079579198,1799079579171,1,'host:19912:16:4bc8987e-7847',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(135054573268991,1799079580574,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout','saga',NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1799079580574,NULL,1799079580574,1,'host:19912:22:4bc8987e-7847',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work VALUES(231731593004049,1799079580656,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout','saga',NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,NULL,1,0,0,1,1,0,0,0,NULL,NULL,NULL,1799079580656,NULL,1799079580656,1,'host:19912:22:4bc8987e-7847',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -455,38 +456,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_work_call VALUES(72454190522976,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411610,NULL);
-INSERT INTO holdfast_work_call VALUES(72454190522976,1798842411613,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(72454190522976,1798842411664,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(76502450410120,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411632,NULL);
-INSERT INTO holdfast_work_call VALUES(76502450410120,1798842411634,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798842411662}','[{"phase":"do","beganAtMs":1798842411660,"retryAtMs":1798904315379,"endedAtMs":1798842411661,"worker":"host:20975:16:1814d1b2-b143","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798904315379,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(103622603980132,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411459,NULL);
-INSERT INTO holdfast_work_call VALUES(103622603980132,1798842411463,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411570,NULL);
-INSERT INTO holdfast_work_call VALUES(103622603980132,1798842411571,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1798842411672,NULL);
-INSERT INTO holdfast_work_call VALUES(130124124953433,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411538,NULL);
-INSERT INTO holdfast_work_call VALUES(130124124953433,1798842411541,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411570,NULL);
-INSERT INTO holdfast_work_call VALUES(130124124953433,1798842411571,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(131542619445870,1798842411677,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798928811677,1798842411677,NULL);
-INSERT INTO holdfast_work_call VALUES(166992968783324,1798842411947,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411956,NULL);
-INSERT INTO holdfast_work_call VALUES(166992968783324,1798842411959,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(204045480757332,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411628,NULL);
-INSERT INTO holdfast_work_call VALUES(204045480757332,1798842411630,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(204045480757332,1798842411666,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(206125936024417,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411493,NULL);
-INSERT INTO holdfast_work_call VALUES(206125936024417,1798842411496,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411570,NULL);
-INSERT INTO holdfast_work_call VALUES(206125936024417,1798842411571,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1798928811571,1798842411571,NULL);
-INSERT INTO holdfast_work_call VALUES(216566886799812,1798842411665,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798842411665,NULL);
-INSERT INTO holdfast_work_call VALUES(216566886799812,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798842411691}','[{"phase":"compensate","beganAtMs":1798842411688,"retryAtMs":1798890015475,"endedAtMs":1798842411691,"worker":"host:20975:16:1814d1b2-b143","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798890015475,1798842411635,NULL);
-INSERT INTO holdfast_work_call VALUES(216566886799812,1798842411637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(259679276199228,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411574,NULL);
-INSERT INTO holdfast_work_call VALUES(259679276199228,1798842411576,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(259679276199228,1798842411664,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_work_call VALUES(270050381251043,1798842411666,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798842411666,NULL);
-INSERT INTO holdfast_work_call VALUES(270050381251043,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798842411692}','[{"phase":"compensate","beganAtMs":1798842411689,"endedAtMs":1798842411692,"worker":"host:20975:16:1814d1b2-b143","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798842411638,NULL);
-INSERT INTO holdfast_work_call VALUES(270050381251043,1798842411640,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(280092426151131,1798842411443,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798842411622,NULL);
-INSERT INTO holdfast_work_call VALUES(280092426151131,1798842411624,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1798842411662,NULL);
-INSERT INTO holdfast_work_call VALUES(280092426151131,1798842411666,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(65358887749678,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079578922,NULL);
+INSERT INTO holdfast_work_call VALUES(65358887749678,1799079578931,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079578970,NULL);
+INSERT INTO holdfast_work_call VALUES(65358887749678,1799079578970,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(90713890188131,1799079579172,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1799165979172,1799079579172,NULL);
+INSERT INTO holdfast_work_call VALUES(116364773543615,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079579389,NULL);
+INSERT INTO holdfast_work_call VALUES(116364773543615,1799079579393,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579612,NULL);
+INSERT INTO holdfast_work_call VALUES(116364773543615,1799079579612,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(118015820653936,1799079579612,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1799079579612,NULL);
+INSERT INTO holdfast_work_call VALUES(118015820653936,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1799079579645}','[{"phase":"compensate","beganAtMs":1799079579630,"endedAtMs":1799079579645,"worker":"host:19912:16:4bc8987e-7847","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1799079579480,NULL);
+INSERT INTO holdfast_work_call VALUES(118015820653936,1799079579482,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579612,NULL);
+INSERT INTO holdfast_work_call VALUES(118596645301457,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079579251,NULL);
+INSERT INTO holdfast_work_call VALUES(118596645301457,1799079579256,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579399,NULL);
+INSERT INTO holdfast_work_call VALUES(118596645301457,1799079579399,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(127698385323136,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079579385,NULL);
+INSERT INTO holdfast_work_call VALUES(127698385323136,1799079579386,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579399,NULL);
+INSERT INTO holdfast_work_call VALUES(127698385323136,1799079579400,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(132871389043284,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079578704,NULL);
+INSERT INTO holdfast_work_call VALUES(132871389043284,1799079578708,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079578856,NULL);
+INSERT INTO holdfast_work_call VALUES(132871389043284,1799079578857,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,0,'done','1',NULL,NULL,NULL,NULL,1799079579510,NULL);
+INSERT INTO holdfast_work_call VALUES(133993351064833,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079579421,NULL);
+INSERT INTO holdfast_work_call VALUES(133993351064833,1799079579423,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1799079579611}','[{"phase":"do","beganAtMs":1799079579598,"retryAtMs":1799164438324,"endedAtMs":1799079579611,"worker":"host:19912:16:4bc8987e-7847","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1799164438324,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(134250848103951,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079578877,NULL);
+INSERT INTO holdfast_work_call VALUES(134250848103951,1799079578878,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079578970,NULL);
+INSERT INTO holdfast_work_call VALUES(134250848103951,1799079578970,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,0,'done',NULL,NULL,NULL,NULL,1799165978970,1799079578970,NULL);
+INSERT INTO holdfast_work_call VALUES(135054573268991,1799079580574,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079580596,NULL);
+INSERT INTO holdfast_work_call VALUES(135054573268991,1799079580597,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_work_call VALUES(152038991102332,1799079579612,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,0,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1799079579612,NULL);
+INSERT INTO holdfast_work_call VALUES(152038991102332,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1799079579644}','[{"phase":"compensate","beganAtMs":1799079579630,"retryAtMs":1799135567133,"endedAtMs":1799079579644,"worker":"host:19912:16:4bc8987e-7847","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1799135567133,1799079579429,NULL);
+INSERT INTO holdfast_work_call VALUES(152038991102332,1799079579436,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579612,NULL);
+INSERT INTO holdfast_work_call VALUES(181562137201760,1799079578616,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,0,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1799079579373,NULL);
+INSERT INTO holdfast_work_call VALUES(181562137201760,1799079579375,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,0,'done',NULL,NULL,NULL,NULL,NULL,1799079579399,NULL);
+INSERT INTO holdfast_work_call VALUES(181562137201760,1799079579399,3,0,3,'2','receive','approved',NULL,NULL,0,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   number integer primary key,
   work_id text not null,
@@ -499,8 +500,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_work_signal VALUES(1,'signalled',72454190522976,'checkout','approved','5780debd-add2-4dbb-b225-2e8318686a9c','null',1798842411973,NULL);
-INSERT INTO holdfast_work_signal VALUES(2,'cancelled',204045480757332,'checkout','/cancel','841ef03c-cdb4-45b2-8832-a46cb8a18799',NULL,1798842411973,NULL);
+INSERT INTO holdfast_work_signal VALUES(1,'signalled',181562137201760,'checkout','approved','f8590224-5f8d-455f-b3a4-ea713164c91d','null',1799079580656,NULL);
+INSERT INTO holdfast_work_signal VALUES(2,'cancelled',116364773543615,'checkout','/cancel','56a12be6-af7d-4e57-882d-a638ab9b48b3',NULL,1799079580663,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -518,7 +519,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_work_schedule VALUES('report',1798842411428,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:20975:22:1814d1b2-b143","isFunction":true}]',NULL,NULL,1798858800000,NULL,1,0,NULL,NULL,NULL);
+INSERT INTO holdfast_work_schedule VALUES('report',1799079578575,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","workName":"report","owner":"host:19912:22:4bc8987e-7847","isFunction":true}]',NULL,NULL,1799118000000,NULL,1,0,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   name text not null,
   owner text not null,
@@ -527,13 +528,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_work_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_work_runner VALUES('checkout','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('checkout','host:20975:22:1814d1b2-b143','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('checkout','host:19912:22:4bc8987e-7847','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('child','','saga','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('child','host:20975:22:1814d1b2-b143','saga','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('child','host:19912:22:4bc8987e-7847','saga','{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_work_runner VALUES('index','','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_work_runner VALUES('index','host:20975:22:1814d1b2-b143','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_work_runner VALUES('index','host:19912:22:4bc8987e-7847','saga','{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_work_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_work_runner VALUES('report','host:20975:22:1814d1b2-b143','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_work_runner VALUES('report','host:19912:22:4bc8987e-7847','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_work_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -566,7 +567,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~8-VLdZAP",1798842411968001]]','[["berlin~8-VLdZAP",1798842411968001,{"at":"01a2d35cebc1-0000-berlin","value":"soup"}]]',0,20686664205384,214981562247710,1798842411971,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~XmzkiC-h",1799079580630001]]','[["berlin~XmzkiC-h",1799079580630001,{"at":"01a2e17fd3d7-0000-berlin","value":"soup"}]]',0,20686664205384,120126387159930,1799079580655,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -597,7 +598,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('b83306f7-5587-4e47-8080-a4c0ab02bdde',1);
+INSERT INTO holdfast_replica_epoch VALUES('d8fb88f4-0887-4d4c-871d-b4d88af87074',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (
   bucket integer primary key,
   records integer not null,
@@ -608,7 +609,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (
   records integer not null,
   digest integer not null
 );
-INSERT INTO holdfast_replica_change VALUES(301,1,576794831390);
+INSERT INTO holdfast_replica_change VALUES(301,1,279619732346);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -633,11 +634,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798842360000,'',4,3,2,362,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798842360000,'inbox/billing/orders',1,1,1,362,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798842360000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798842360000,'inbox/mail/orders',0,0,0,362,NULL,NULL);
-INSERT INTO holdfast_history VALUES(1798842360000,'work/checkout',1,2,1,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1799079540000,'',4,3,2,1268,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1799079540000,'inbox/billing/orders',1,1,1,1268,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1799079540000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1799079540000,'inbox/mail/orders',0,0,0,1268,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1799079540000,'work/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -653,10 +654,10 @@ INSERT INTO effect VALUES('retrying reserve','');
 INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~2ra8omraor","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~20bt76y0d0","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~199jttjon4","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~158x8lpv3z","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"83bbeace-8c83-84f9-94b6-ad65d8c204b5","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufjgtVkxkWkFQIiwxNzk4ODQyNDExOTY4MDAxXV0","id":"7825488622542424286","token":"1798842411815000"}');
+INSERT INTO effect VALUES('given','{"key":"0d8b69b9-5106-82b3-817f-408eda877660","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluflhtemtpQy1oIiwxNzk5MDc5NTgwNjMwMDAxXV0","id":"7825488622542424286","token":"1799079580053000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

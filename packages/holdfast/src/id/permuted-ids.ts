@@ -6,7 +6,7 @@ import type { Store } from '../store/store.ts'
 import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
 import type { Permutation } from './permutation.ts'
-import { type OpenSequence, RESERVE_MAX, type SequenceSource } from './source.ts'
+import { LOST_NUMBERS_MAX, type OpenSequence, RESERVE_MAX, type SequenceSource } from './source.ts'
 
 interface IdSettings {
   readonly instance: number | InstanceSource
@@ -251,7 +251,8 @@ export class PermutedIds implements IdGenerator {
       )
     }
     while (first < this.#reservedEnd) {
-      const gap = this.#reservedEnd - first - count
+      // The blocks right after this generator's may have been lost too, and other generators may be using them.
+      const gap = this.#reservedEnd - first - count + (this.#options.source.shared ? LOST_NUMBERS_MAX : 0)
       if (gap > 0) await source.reserve(Math.min(gap, RESERVE_MAX))
       first = await source.reserve(count)
     }

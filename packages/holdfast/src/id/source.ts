@@ -21,6 +21,9 @@ export interface OpenSequence {
 
 export const RESERVE_MAX = 2 ** 32
 
+/** A shared counter skips this many numbers if it may have lost reservations. That is 16,384 blocks of the default size. */
+export const LOST_NUMBERS_MAX = 2 ** 26
+
 /** @throws ID_EXHAUSTED if the block of `count` numbers that starts at `first` exceeds 2^48 - 1 */
 export function checkFits(first: number | bigint, count: number): void {
   if (BigInt(first) + BigInt(count) - 1n > SEQUENCE_MAX)

@@ -3,7 +3,7 @@ import { storedName } from '../core/validation/option-schemas.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../store/store.ts'
 import { sequenceNumber } from './layout.ts'
-import { checkFits, type SequenceSource } from './source.ts'
+import { checkFits, LOST_NUMBERS_MAX, type SequenceSource } from './source.ts'
 
 export const StoreCounterOptions = v.object({
   /** The name of the counter. Default `ids`. */
@@ -46,20 +46,27 @@ interface BlockRequest {
   readonly notBelow: bigint
 }
 
-/** The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it. */
+/**
+ * The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it.
+ *
+ * After a restart or a failover, the counter skips ahead, because it may have lost reservations whose blocks are still
+ * in use. Those may include an earlier skip, so a fixed distance would lead to the very same blocks. The distance
+ * therefore includes `serverRun`, which is a random value below 2^26. The 48 bits last for two million restarts.
+ */
 async function reserve(
   tx: BegunTransaction,
   { name, instance, count, notBelow }: BlockRequest,
 ): Promise<number> {
   const table = tx.store.table('id_counter')
   const floor = notBelow + BigInt(count)
+  const { serverRun } = tx.store.dialect
+  const skip = sql`case when server_run <> ${serverRun} then cast(${LOST_NUMBERS_MAX} as bigint) + ${serverRun} else 0 end`
+  const next = sql`next_sequence + ${BigInt(count)} + ${skip}`
   const advance = (): Promise<number> =>
     tx.execute(sql`
       update ${table}
-      set next_sequence = case
-        when next_sequence + ${BigInt(count)} < ${floor} then ${floor}
-        else next_sequence + ${BigInt(count)}
-      end
+      set next_sequence = case when ${next} < ${floor} then ${floor} else ${next} end,
+        server_run = ${serverRun}
       where name = ${name}
         and instance = ${instance}`)
   if ((await advance()) === 0) {

@@ -25,6 +25,18 @@ describe.each(inThisRun(storeKinds))('an id counter after %s is restored from a 
     expect(warn).toHaveBeenCalledOnce()
   })
 
+  it('is not moved into the lost block of another generator', async () => {
+    await using opened = await freshStore(kind)
+    const hf = hfOn(opened.store)
+    const goBack = await keepStore(opened)
+    await using first = createIdGenerator(hf, { ...options, log: silentLog })
+    await using second = createIdGenerator(hf, options)
+    const made = [await first.next(), await second.next()]
+    await goBack()
+    for (const ids of [first, first, second]) made.push(await ids.next())
+    expect(new Set(made).size).toBe(5)
+  })
+
   it('repeats ids in a new generator unless it has notBelow', async () => {
     await using opened = await freshStore(kind)
     const firstId = async (notBelow: bigint): Promise<bigint> => {

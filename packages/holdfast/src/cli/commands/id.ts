@@ -86,6 +86,7 @@ const decodeCommand: Command = {
   description: [
     'ID is in decimal, base62 or Crockford base 32. It may have a prefix (ORD_…) and a check digit.',
     'Pass the keys that generated the id. Wrong keys cannot be detected and produce a wrong result.',
+    'Sequence numbers have gaps, so they do not show how many ids were issued.',
   ].join('\n'),
   positionals: ['ID'],
   options: { text: { ...TEXT, summary: `${TEXT.summary}; default: detected from the length` }, ...KEYS },
