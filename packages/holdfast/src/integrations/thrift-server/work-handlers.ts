@@ -21,6 +21,9 @@ import { firstLine } from './exceptions.ts'
 import { handler, type MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
+/** How long `readWork` waits for the outcome of an item that it has found over, before it looks again. */
+const READ_END_MS = 1_000
+
 /**
  * Returns the Thrift methods for `definitions`. Clients cannot see other work items in the same store.
  *
@@ -98,10 +101,14 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
     }),
     handler(readWork, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readWork', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
-      let info = await find(id)
-      if (!isOver(info) && waitTimeoutMs > 0) {
+      // An item that is stuck or has ended can run again before its outcome is read, so that wait is limited too.
+      for (let waitMs = waitTimeoutMs; ; waitMs = 0) {
+        const info = await find(id)
+        if (!isOver(info) && waitMs === 0) return { id, name: info.name, state: info.state }
         const late = linkSignals(signal)
-        const alarm = after(store.clock, waitTimeoutMs, () => late.abort())
+        const alarm = after(store.clock, isOver(info) ? Math.max(waitMs, READ_END_MS) : waitMs, () =>
+          late.abort(),
+        )
         try {
           return await describeEnd(info, late.signal)
         } catch (error) {
@@ -110,9 +117,7 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
           alarm.cancel()
           late.unlink()
         }
-        info = await find(id)
       }
-      return isOver(info) ? describeEnd(info, signal) : { id, name: info.name, state: info.state }
     }),
     handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
       const payload = parseOptionalJson('payload', payloadJson || undefined)

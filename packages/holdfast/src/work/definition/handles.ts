@@ -16,7 +16,8 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * @throws WORK_STUCK if the job needs an operator
    * @throws RESULT_DROPPED if the job has completed, but returned something other than data, such as an HTTP
    * response
-   * @throws WORK_NOT_FOUND if the job does not exist or its start has not committed yet
+   * @throws WORK_NOT_FOUND if the job does not exist or its start has not committed yet. A handle from `start` also
+   *   throws it if a later job has taken the id
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without a response from the database. The job
    *   continues, and `result` can be called again.
    * @example
@@ -67,7 +68,8 @@ export interface SagaHandle<
    * Waits for the saga to end, in whichever process it runs, and returns its output.
    * @throws WORK_FAILED after an error or a timeout, and WORK_CANCELLED after a cancellation. The saga has compensated.
    * @throws WORK_STUCK if the saga needs an operator
-   * @throws WORK_NOT_FOUND if the saga does not exist or its start has not committed yet
+   * @throws WORK_NOT_FOUND if the saga does not exist or its start has not committed yet. A handle from `start` also
+   *   throws it if a later saga has taken the id
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without a response from the database. The saga
    *   continues, and `result` can be called again.
    * @example

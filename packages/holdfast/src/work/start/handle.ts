@@ -13,7 +13,7 @@ import type { SagaHandle, SignalArguments } from '../definition/handles.ts'
 import { currentState } from '../rows/current-state.ts'
 import { decodeOutput } from '../rows/job-result.ts'
 import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type WorkEnd } from '../rows/rows.ts'
-import { cancelIfPossible, insertIfReceivable, isItem } from '../rows/signals.ts'
+import { cancelIfPossible, type Delivery, insertIfReceivable, isItem } from '../rows/signals.ts'
 import type { WorkState } from '../rows/states.ts'
 import { encodeWorkValue } from '../rows/value.ts'
 import { checkSignal } from './declared-signals.ts'
@@ -39,7 +39,7 @@ export function workHandle<Output>(
 ): SagaHandle<Output> {
   const kind = of?.type ?? 'saga'
   const missing = { id, type: of?.type }
-  const expected = of?.started ? { incarnation: of.started.incarnation } : { expectedName: of?.name }
+  const expected = of?.started ? { startedIncarnation: of.started.incarnation } : { expectedName: of?.name }
 
   /**
    * Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the
@@ -49,16 +49,12 @@ export function workHandle<Output>(
     subject: string,
     given: AnyTransaction,
     identity: WriteIdentity | undefined,
-    prepare: () => (tx: Transaction) => Promise<boolean>,
+    prepare: () => (tx: Transaction) => Promise<Delivery>,
   ): Promise<boolean> {
     async function apply(tx: Transaction, work = prepare()): Promise<boolean> {
-      const changed = await work(tx)
-      if (
-        !changed &&
-        (await tx.query(sql`select 1 from ${store.table('work')} where ${isItem(id, of?.name)}`)).length === 0
-      )
-        throw new HoldfastError('WORK_NOT_FOUND', missing)
-      return changed
+      const delivery = await work(tx)
+      if (delivery === 'missing') throw new HoldfastError('WORK_NOT_FOUND', missing)
+      return delivery
     }
     async function inNewTransaction(hf: HasStore): Promise<boolean> {
       const work = prepare()
