@@ -20,15 +20,16 @@ export class Mailbox {
       if (kind === 'receive' && inputHash !== null) this.receive(inputHash, position)
   }
 
-  /** Adds signals and ignores duplicates. */
-  put(signals: readonly Signal[]): void {
-    for (const signal of signals) {
-      if (this.#keys.has(signal.key)) continue
+  /** Adds signals and ignores duplicates. Returns those that it has added. */
+  put(signals: readonly Signal[]): Signal[] {
+    const added = signals.filter(({ key }) => !this.#keys.has(key))
+    for (const signal of added) {
       this.#keys.add(signal.key)
       const named = this.#byName.get(signal.name) ?? []
       named.splice(named.findLastIndex(({ number }) => number <= signal.number) + 1, 0, signal)
       this.#byName.set(signal.name, named)
     }
+    return added
   }
 
   /** Returns the oldest signal with this name that no call has received. */

@@ -195,6 +195,7 @@ async function recordBegin(
     run.put(row)
     await run.durable()
   } else if (!(await run.decide(row))) {
+    await run.replay.loadCancellation()
     run.cancellation.request('cancellation')
     // `request` does nothing if the code has ended without awaiting the pivot. So abort the calls directly
     // too.

@@ -1,5 +1,6 @@
 import type { LogFields } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { AheadOfStore, type JournalWriter } from '../journal/journal.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
@@ -23,10 +24,12 @@ interface Run {
   readonly subject: Subject
   readonly logFields: LogFields
   readonly calls: RecordedCalls
+  readonly writer: JournalWriter
   readonly activity: RunActivity
   readonly attempts: RunAttempts
   readonly cancellation: Cancellation
   receive(signals: readonly Signal[]): void
+  lose(reason: unknown): void
   stuck(error: unknown, at: undefined): void
   awaitOtherCode(wait: Wait, deadlineAtMs: null): void
 }
@@ -118,12 +121,27 @@ export class RunReplay {
    * in order with other events.
    */
   accept(signals: readonly Signal[]): void {
-    this.mailbox.put(signals)
+    // A signal that was marked as read is older than the claim, which is a premise already.
+    this.#run.writer.dependOn(this.mailbox.put(signals).filter(({ isUnread }) => isUnread))
     for (const { name, sentAtMs } of signals) {
       if (name !== CANCEL) continue
       const atMs = this.timeline.isClosed ? REPLAYED : sentAtMs
       this.timeline.add({ atMs }, () => this.#run.cancellation.request('cancellation'))
     }
+  }
+
+  /**
+   * Loads the cancellation because of which the store has rejected a write. Never settles if a failover has lost that
+   * cancellation since, because the item is then loaded again.
+   */
+  async loadCancellation(): Promise<void> {
+    const run = this.#run
+    if (this.isCancelRequested) return
+    run.receive(
+      await retryStatement(run, 'read signals', () => readUnreadOf(run.env.store, run.row.incarnation)),
+    )
+    if (!this.isCancelRequested) run.lose(new AheadOfStore())
+    if (run.over) await never()
   }
 
   async #readSignals(untilMs: number): Promise<void> {

@@ -18,6 +18,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     'begun',
     'is_decisive',
     'quota',
+    'server_run',
   ].map((name) => [name, 'integer']),
   ...['incarnation', 'parent_incarnation', 'retry_id', 'epoch', 'held_epoch', 'guard_epoch'].map((name) => [
     name,
@@ -36,6 +37,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
   ].map((name) => [name, 'bigint']),
   ...['lock_id', 'concurrency', 'concurrency_per_key'].map((name) => [name, 'bigint']),
   ...['last_tick_ms', 'requested_at_ms', 'next_at_ms'].map((name) => [name, 'bigint']),
+  ...['claimed_at_ms', 'signal_incarnation', 'signal_number', 'sent_at_ms'].map((name) => [name, 'bigint']),
 ])
 
 export interface Column extends InsertColumn {

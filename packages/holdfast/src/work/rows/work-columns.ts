@@ -13,6 +13,7 @@ export interface StoredItem {
   readonly mismatched_at_ms: unknown
   readonly priority: unknown
   readonly started_at_ms: unknown
+  readonly claimed_at_ms: unknown
   readonly deadline_at_ms: unknown
   readonly parent_id: string | null
   readonly input: string | null
@@ -24,7 +25,7 @@ export interface StoredItem {
 
 export const WORK_COLUMNS = sql.raw(
   'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, ' +
-    'deadline_at_ms, parent_id, input, input_check, retry_id, context, trace',
+    'claimed_at_ms, deadline_at_ms, parent_id, input, input_check, retry_id, context, trace',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {
@@ -39,6 +40,7 @@ export function toWorkRow(row: StoredItem): WorkRow {
     mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),
     priority: Number(row.priority),
     startedAtMs: Number(row.started_at_ms),
+    claimedAtMs: row.claimed_at_ms === null ? null : Number(row.claimed_at_ms),
     deadlineAtMs: row.deadline_at_ms === null ? null : Number(row.deadline_at_ms),
     parentId: row.parent_id,
     input: row.input,

@@ -149,9 +149,9 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const hasFirst = deferred<void>()
     const order = saga('order', async (s) => {
       await s.step('slow', slow.pass)
-      await s.receive('item')
+      const first = await s.receive('item')
       hasFirst.resolve()
-      return s.receive('item')
+      return [first, await s.receive('item')]
     })
     await using _runner = await startRunner(store, [order], LONG_LEASE)
     const handle = await order.start(store, undefined)
@@ -165,7 +165,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     await hasFirst.promise
     for (const id of ['second', 'third'])
       await until(() => handle.signal('item', id, { id }).then(() => true))
-    expect(await handle.result()).toBe('second')
+    expect(await handle.result()).toEqual(['second', 'third'])
   })
 
   it('continues although a participant has seen epochs that the store has lost', async () => {

@@ -1,0 +1,81 @@
+/**
+ * A run acts on what it remembers, but a failover or a restore can make the store forget it. Each write of a run
+ * therefore names its *premises*, and is rejected if the store no longer has one of them. The item is then loaded
+ * again. Every effect waits for a write, so no effect begins because of a commit that was already lost.
+ *
+ * A store loses only its latest commits, so a commit that has survived proves that all earlier ones have too. Once a
+ * write has verified the premises and stored a call's row, that row replaces them. A run therefore usually has a
+ * single premise.
+ */
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { columns } from '../rows/columns.ts'
+import type { CallRow } from '../rows/rows.ts'
+import type { Signal } from '../rows/signals.ts'
+
+export type Premise =
+  /** The item is assigned to its runner. Every other premise implies this one. */
+  | 'held'
+  /** The run has written this version of a call's row. */
+  | CallVersion
+  /** The run was loaded by the claim of this time. After a failover, a runner can get the same epoch twice. */
+  | { readonly claimedAtMs: number }
+  /** The run has read this signal. Its time tells it apart from a later signal with the same number. */
+  | SignalPremise
+  /** The server has not restarted or failed over, so a participant's commit in the same database still exists. */
+  | { readonly serverRun: number }
+
+type CallVersion = Pick<CallRow, 'position' | 'stage' | 'attempts' | 'deliveryOrder'>
+export type SignalPremise = Pick<Signal, 'incarnation' | 'number' | 'sentAtMs'>
+
+export function isCallVersion(premise: Premise | undefined): premise is CallVersion {
+  return typeof premise === 'object' && 'position' in premise
+}
+
+export const PREMISE = columns(
+  'position stage attempts delivery_order claimed_at_ms signal_incarnation signal_number sent_at_ms server_run',
+)
+
+/** Returns the values for the columns in `PREMISE`. Those that the premise does not use are null. */
+export function premiseValues(premise: Premise): SqlValue[] {
+  const given: Partial<CallVersion & SignalPremise & Record<'claimedAtMs' | 'serverRun', number>> =
+    premise === 'held' ? {} : premise
+  const { position, stage, attempts, deliveryOrder, claimedAtMs, incarnation, number, sentAtMs, serverRun } =
+    given
+  return [
+    position,
+    stage,
+    attempts,
+    deliveryOrder,
+    claimedAtMs,
+    incarnation,
+    number,
+    sentAtMs,
+    serverRun,
+  ].map((value) => value ?? null)
+}
+
+/** Returns the condition that the store still has the premise `p` of the item `s`. It needs at most one lookup. */
+export function hasPremise({ table, dialect }: Store): Sql {
+  const hasCall = sql`(
+    select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
+    from ${table('work_call')} as c
+    where c.incarnation = s.incarnation
+      and c.position = p.position
+  )`
+  const hasSignal = sql`(
+    select true
+    from ${table('work_signal')} as e
+    where e.incarnation = p.signal_incarnation
+      and e.number = p.signal_number
+      and e.sent_at_ms = p.sent_at_ms
+    limit 1
+  )`
+  return sql`case
+    when p.position is not null then ${hasCall}
+    when p.signal_number is not null then ${hasSignal}
+    when p.claimed_at_ms is not null then s.claimed_at_ms = p.claimed_at_ms
+    when p.server_run is not null then ${dialect.serverRun} = p.server_run
+    else true
+  end`
+}
