@@ -29,7 +29,9 @@ export interface Pgpool extends AsyncDisposable {
 export async function startPgpool(settings: Readonly<Record<string, string | number>> = {}): Promise<Pgpool> {
   const binary = findBinary('pgpool')
   if (binary === undefined) throw new Error("this test needs Debian's package pgpool2")
-  const [primary, standby] = await Promise.all([startPostgres(), startPostgres()])
+  // By default, a standby that is 30 s behind cancels the queries that delay its replay, including those of `catchUp`.
+  const patient = { max_standby_streaming_delay: '-1' }
+  const [primary, standby] = await Promise.all([startPostgres(), startPostgres(patient)])
   await follow(standby, primary)
 
   const folder = mkdtempSync(join(runFolder(), 'pgpool-'))
