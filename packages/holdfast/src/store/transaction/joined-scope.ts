@@ -1,4 +1,5 @@
 import type { Membership, StatementResult } from '../engine/engine.ts'
+import type { Rerun } from '../engine/rerun.ts'
 import type { Sql } from '../sql/sql.ts'
 import type { JoinedTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'
@@ -13,6 +14,10 @@ export class JoinedScope extends Scope implements JoinedTransaction {
   constructor(store: Store, membership: Membership) {
     super(store, membership.statements)
     this.membership = membership
+  }
+
+  get rerun(): Rerun | undefined {
+    return this.membership.rerun
   }
 
   get isSync(): boolean {

@@ -3,6 +3,7 @@ import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
+import type { Rerun } from '../engine/rerun.ts'
 import { isReadOnly } from '../engine/server-refusal.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { BegunTransaction, Flush, Store } from '../store.ts'
@@ -16,6 +17,7 @@ export class OwnScope extends Scope implements ClientOwner {
   hooks: (() => void | Promise<void>)[] = []
   /** Set on the outermost scope. */
   writeLock: WriteLock | undefined
+  rerun: Rerun | undefined
   readonly #session: Session
   readonly #deadline: Deadline
   readonly #depth: number
@@ -52,6 +54,7 @@ export class OwnScope extends Scope implements ClientOwner {
         run: (statement) => this.statement(() => session.run(statement)),
         lockRows: (request) => this.statement(() => session.lockRows(request)),
       },
+      rerun: this.rerun,
       hold() {},
       leave() {},
       doom: (cause) => this.doom(cause),
@@ -84,6 +87,10 @@ export class OwnScope extends Scope implements ClientOwner {
   /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
   get mayHaveCommitted(): boolean {
     return this.#session.mayHaveCommitted === true
+  }
+
+  get isPreparing(): boolean {
+    return this.#session.isPreparing === true
   }
 
   get isStandbyInDoubt(): boolean {
@@ -150,6 +157,7 @@ export class OwnScope extends Scope implements ClientOwner {
     const inner = new OwnScope(this.store, this.#session, this.attempt, this.#deadline, this.#depth + 1)
     this.#inner = inner
     inner.#outer = this
+    inner.rerun = this.rerun
     try {
       await this.#run(`savepoint ${savepoint}`)
       let result: T
