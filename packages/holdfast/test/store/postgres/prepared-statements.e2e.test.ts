@@ -72,14 +72,30 @@ it('prepares few statements for a mix of requests, events, sagas, jobs and locks
   expect(texts.length).toBeLessThanOrEqual(140)
 })
 
-it('prepares no statement for each set of columns that updateVersioned changes', async () => {
+// This test needs a process of its own, because a process prepares at most 1,000 texts for all of its stores.
+it('prepares 100 shapes of versioned updates, and 100 more statements after migrations', async () => {
   const { hf, pool, prepared } = await open()
-  await pool.query('create table dish as select 1 as id, 1 as version, 0 as a, 0 as b, 0 as c')
-  let version = await updateVersioned(hf, 'dish', { id: 1 }, '1', { a: 1 })
-  const before = await prepared()
-  for (const changes of [{ b: 1 }, { a: 2, c: 2 }, { c: 3, a: 3 }])
-    version = await updateVersioned(hf, 'dish', { id: 1 }, version, changes)
-  expect(await prepared()).toHaveLength(before.length)
+  const names = [...'abcdefg']
+  await pool.query(
+    `create table dish as select 1 as id, 1 as version, ${names.map((name) => `0 as ${name}`)}`,
+  )
+  let version = '1'
+  async function saveEachShape(): Promise<number> {
+    for (const shape of range(127)) {
+      const changed = names.filter((_, bit) => (shape + 1) & (1 << bit))
+      for (const value of [1, null, 2, 3, 4, 5, 6, 7]) {
+        const changes = Object.fromEntries(changed.map((name) => [name, value]))
+        version = await updateVersioned(hf, 'dish', { id: 1 }, version, changes)
+      }
+    }
+    return (await prepared()).filter((text) => text.includes('"dish"')).length
+  }
+  const counts = [await saveEachShape()]
+  for (const type of ['bigint', 'smallint']) {
+    await pool.query(`alter table dish alter id type ${type}`)
+    counts.push(await saveEachShape())
+  }
+  expect(counts).toEqual([100, 200, 200])
 })
 
 it('prepares no statement for each number of sagas that an erasure finds', async () => {
