@@ -2,20 +2,30 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { ADDED_MS, startProxy } from '../lib/proxy.ts'
-import { type Sample, toRows } from '../lib/report.ts'
+import { atLeast, type BenchRow, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { cpuOfServer } from '../lib/server-cpu.ts'
 import { CASES, type Case, COUNT_EFFECTS, TABLES } from './cases.ts'
 import type { Turn, TurnResult } from './contender.ts'
+import { LIBRARIES, type LibraryName } from './libraries.ts'
+import { markdownTable, PLACES, type Place, ratioOf } from './table.ts'
 
-const SYSTEMS = [
-  ['holdfast', 'pg'],
-  ['by hand', 'pg'],
-  ['holdfast', 'Drizzle'],
-  ['by hand', 'Drizzle'],
-] as const
-const PLACES = ['nearby', 'distant'] as const
-const TURN_MS = 1_500
+const ALL_LIBRARIES = Object.keys(LIBRARIES) as LibraryName[]
+/** Holdfast prepares its statements on these. The others only show what a versioned update costs without that. */
+const PREPARING: readonly LibraryName[] = ['pg', 'Drizzle']
+const librariesOf = (request: Case) => (request === 'versioned in tx' ? ALL_LIBRARIES : PREPARING)
+const SYSTEMS = ALL_LIBRARIES.flatMap((library) => [
+  ['holdfast', library] as const,
+  ['by hand', library] as const,
+])
+
+/**
+ * Node keeps compiling during the first 10,000 requests or so, however long they take. The distant turns come
+ * afterwards, so they only have to open their connections and let PostgreSQL cache its plans.
+ */
+const WARM_UP_CALLS = { nearby: 12_000, distant: 400 }
+const TURNS_PER_ROUND = 5
+const TURN_MS = 300
 
 type Contender = Awaited<ReturnType<typeof startContender>>
 
@@ -26,25 +36,86 @@ type Contender = Awaited<ReturnType<typeof startContender>>
  */
 export const bench: Bench = {
   async run(options) {
-    const samples = await withContenders(options.serverUrl, [], (contenders) => compare(contenders, options))
-    return { bench: 'requests', rows: toRows(samples), targets: [] }
+    const requests = CASES.filter((name) => name.includes(options.only ?? ''))
+    const rows = toRows(await withContenders(options.serverUrl, [], (all) => compare(all, requests, options)))
+    const measured = requests.flatMap((request) =>
+      librariesOf(request).map((library) => [request, library] as const),
+    )
+    options.progress(`\n${markdownTable(rows, measured)}`)
+    return { bench: 'requests', rows, targets: requests.includes('versioned in tx') ? targetsOf(rows) : [] }
   },
 }
 
+function targetsOf(rows: readonly BenchRow[]): BenchTarget[] {
+  const target = (place: Place, library: LibraryName, bound: number) =>
+    atLeast(
+      `versioned in tx, ${place}, ${library}: rate / by hand`,
+      ratioOf(rows, 'versioned in tx', place, library),
+      bound,
+    )
+  return PREPARING.flatMap((library) => [target('nearby', library, 0.75), target('distant', library, 1)])
+}
+
 async function compare(
-  contenders: readonly Contender[],
-  { rounds, scale, only = '', progress }: BenchOptions,
+  all: readonly Contender[],
+  requests: readonly Case[],
+  { rounds, scale, progress }: BenchOptions,
 ) {
   const samples: Sample[] = []
-  for (const request of CASES.filter((name) => name.includes(only)))
+  for (const request of requests)
     for (const place of PLACES) {
-      for (const { measure } of contenders) await measure(request, place, TURN_MS * scale) // to warm up
+      const contenders = all.filter(({ library }) => librariesOf(request).includes(library))
+      const warmUp = { durationMs: 0, minCalls: WARM_UP_CALLS[place] * scale }
+      for (const { measure } of contenders) await measure(request, place, warmUp)
       for (let round = 0; round < rounds; round++)
-        for (const { measure } of contenders)
-          samples.push(...(await measure(request, place, TURN_MS * scale)))
+        samples.push(...(await runRound(contenders, request, place, TURN_MS * scale)))
       progress(`${request}, ${place}: done`)
     }
   return samples
+}
+
+/** What one turn has used and done. `surplus` is the number of effects beyond one per call. */
+interface Totals extends TurnResult {
+  readonly serverUs: number
+  readonly trips: number
+  readonly surplus: number
+}
+
+async function runRound(
+  contenders: readonly Contender[],
+  request: Case,
+  place: Place,
+  durationMs: number,
+): Promise<Sample[]> {
+  const turns = new Map(contenders.map((contender) => [contender, [] as Totals[]]))
+  for (let turn = 0; turn < TURNS_PER_ROUND; turn++)
+    for (const [{ measure }, own] of turns)
+      own.push(await measure(request, place, { durationMs, minCalls: 1 }))
+  return [...turns].flatMap(([{ system }, own]) => samplesOf(system, `${request}, ${place}`, place, own))
+}
+
+function samplesOf(system: string, metric: string, place: Place, turns: readonly Totals[]): Sample[] {
+  const sum = (read: (turn: Totals) => number) => turns.reduce((total, turn) => total + read(turn), 0)
+  const calls = sum((turn) => turn.calls)
+  const perCall = (name: string, unit: string, total: keyof Totals) => ({
+    system,
+    metric: `${metric}: ${name}`,
+    unit,
+    value: sum((turn) => turn[total]) / calls,
+  })
+  return [
+    {
+      system,
+      metric,
+      unit: 'per second',
+      value: (1_000 * calls) / sum((turn) => turn.elapsedMs),
+      lost: sum((turn) => Math.max(0, -turn.surplus)),
+      duplicated: sum((turn) => Math.max(0, turn.surplus)),
+    },
+    perCall('CPU of Node', 'µs', 'cpuUs'),
+    perCall('CPU of PostgreSQL', 'µs', 'serverUs'),
+    ...(place === 'distant' ? [perCall('round trips', 'per unit', 'trips')] : []),
+  ]
 }
 
 /** Starts the systems that are not among `started` yet, and then calls `use` with all of them. */
@@ -74,31 +145,23 @@ async function startContender(url: string, [code, library]: (typeof SYSTEMS)[num
 
   async function measure(
     request: Case,
-    place: (typeof PLACES)[number],
-    durationMs: number,
-  ): Promise<Sample[]> {
+    place: Place,
+    length: Pick<Turn, 'durationMs' | 'minCalls'>,
+  ): Promise<Totals> {
     const before = { effects: await effects(), serverUs: serverCpuUs(), trips: proxy.requests() }
-    child.send({ request, url: place === 'nearby' ? url : proxy.url, durationMs } satisfies Turn)
-    const [{ calls, rate, cpuUs }] = (await once(child, 'message', { signal: exited.signal })) as [TurnResult]
-    const serverUs = serverCpuUs() - before.serverUs
-    const surplus = (await effects()) - before.effects - calls
-    const audit = { lost: Math.max(0, -surplus), duplicated: Math.max(0, surplus) }
-    const metric = `${request}, ${place}`
-    const perCall = (name: string, unit: string, total: number) => ({
-      system,
-      metric: `${metric}: ${name}`,
-      unit,
-      value: total / calls,
-    })
-    return [
-      { system, metric, unit: 'per second', value: rate, ...audit },
-      perCall('CPU of Node', 'µs', cpuUs),
-      perCall('CPU of PostgreSQL', 'µs', serverUs),
-      ...(place === 'distant' ? [perCall('round trips', 'per unit', proxy.requests() - before.trips)] : []),
-    ]
+    child.send({ request, url: place === 'nearby' ? url : proxy.url, ...length } satisfies Turn)
+    const [result] = (await once(child, 'message', { signal: exited.signal })) as [TurnResult]
+    return {
+      ...result,
+      serverUs: serverCpuUs() - before.serverUs,
+      trips: proxy.requests() - before.trips,
+      surplus: (await effects()) - before.effects - result.calls,
+    }
   }
 
   return {
+    system,
+    library,
     measure,
     async [Symbol.asyncDispose]() {
       child.kill('SIGKILL')

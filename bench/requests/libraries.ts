@@ -1,10 +1,12 @@
-/** The application's own statements, on `pg` and on Drizzle. As in most applications, they are not prepared. */
+/** The application's own statements, on each library. As in most applications, they are not prepared. */
 import { and, eq, inArray, sql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { integer, pgTable, text } from 'drizzle-orm/pg-core'
 import type { Holdfast } from 'holdfast'
 import { holdfast as holdfastOnDrizzle } from 'holdfast/drizzle'
+import { holdfast as holdfastOnKysely } from 'holdfast/kysely'
 import { holdfast as holdfastOnPg } from 'holdfast/pg'
+import { Kysely, sql as kyselySql, PostgresDialect } from 'kysely'
 import type pg from 'pg'
 import type { Foreign } from '../../test/support/foreign.ts'
 import { inTransaction } from '../lib/in-transaction.ts'
@@ -27,7 +29,17 @@ export interface Library {
   renameDish(tx: Foreign, id: number, version: number, name: string): Promise<number>
 }
 
-export const LIBRARIES = { pg: onPg, Drizzle: onDrizzle }
+export const LIBRARIES = {
+  pg: onPg,
+  Drizzle: onDrizzle,
+  /** As behind a pooler. */
+  'pg, unprepared': (pool: pg.Pool): Library => ({
+    ...onPg(pool),
+    connect: () => holdfastOnPg(pool, { prepare: false }),
+  }),
+  Kysely: onKysely,
+}
+export type LibraryName = keyof typeof LIBRARIES
 
 function onPg(pool: pg.Pool): Library {
   const LOCK = 'select * from wallet where id in ($1, $2) order by id for no key update'
@@ -76,6 +88,34 @@ function onDrizzle(pool: pg.Pool): Library {
         .set({ name, version: sql`version + 1` })
         .where(and(eq(dish.id, id), eq(dish.version, version)))
         .returning({ version: dish.version })
+      return row.version
+    },
+  }
+}
+
+function onKysely(pool: pg.Pool): Library {
+  const db = new Kysely<Foreign>({ dialect: new PostgresDialect({ pool }) })
+  return {
+    connect: () => holdfastOnKysely(db),
+    transaction: (work) => db.transaction().execute(work),
+    root: db,
+    raw:
+      (tx) =>
+      (texts, ...values) =>
+        kyselySql(texts, ...values).execute(tx),
+    insert: (tx, n) => tx.insertInto('effect').values({ n }).execute(),
+    lockWallets: (tx, ids) =>
+      tx.selectFrom('wallet').selectAll().where('id', 'in', ids).orderBy('id').forNoKeyUpdate().execute(),
+    saveWallet: (tx, { id, balance }) =>
+      tx.updateTable('wallet').set({ balance }).where('id', '=', id).execute(),
+    async renameDish(tx, id, version, name) {
+      const row = await tx
+        .updateTable('dish')
+        .set({ name, version: kyselySql`version + 1` })
+        .where('id', '=', id)
+        .where('version', '=', version)
+        .returning('version')
+        .executeTakeFirstOrThrow()
       return row.version
     },
   }
