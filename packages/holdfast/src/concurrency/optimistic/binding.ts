@@ -1,6 +1,6 @@
 /** Decides whether an update uses remembered column types, looks them up, or needs none. */
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import type { Rerun } from '../../store/engine/rerun.ts'
+import type { Rerun } from '../../store/rerun.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { Sql, type SqlValue } from '../../store/sql/sql.ts'
 import type { Row, Transaction } from '../../store/store.ts'

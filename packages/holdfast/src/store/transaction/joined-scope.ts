@@ -1,5 +1,5 @@
 import type { Membership, StatementResult } from '../engine/engine.ts'
-import type { Rerun } from '../engine/rerun.ts'
+import type { Rerun } from '../rerun.ts'
 import type { Sql } from '../sql/sql.ts'
 import type { JoinedTransaction, Store } from '../store.ts'
 import { Scope } from './scope.ts'

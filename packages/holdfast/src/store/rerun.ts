@@ -1,5 +1,5 @@
-import { HoldfastError } from '../../core/errors/errors.ts'
-import type { Clock } from '../../core/time/clock.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
+import type { Clock } from '../core/time/clock.ts'
 
 /**
  * Lets a call take a shortcut that can fail the transaction, such as using remembered column types. If the call
