@@ -67,6 +67,8 @@ async function compare(
       const contenders = all.filter(({ library }) => librariesOf(request).includes(library))
       const warmUp = { durationMs: 0, minCalls: WARM_UP_CALLS[place] * scale }
       for (const { measure } of contenders) await measure(request, place, warmUp)
+      // A pool closes its idle connections while the other systems warm up, so discard one round too.
+      await runRound(contenders, request, place, (TURN_MS / 3) * scale)
       for (let round = 0; round < rounds; round++)
         samples.push(...(await runRound(contenders, request, place, TURN_MS * scale)))
       progress(`${request}, ${place}: done`)

@@ -96,7 +96,7 @@ function onDrizzle(pool: pg.Pool): Library {
 function onKysely(pool: pg.Pool): Library {
   const db = new Kysely<Foreign>({ dialect: new PostgresDialect({ pool }) })
   return {
-    connect: () => holdfastOnKysely(db),
+    connect: () => holdfastOnKysely(db, { pool }),
     transaction: (work) => db.transaction().execute(work),
     root: db,
     raw:
