@@ -8,7 +8,7 @@ import uuid
 
 import psycopg
 
-from holdfast_client import start_work
+from holdfast_client import UnavailableError, start_work
 
 url, seed = sys.argv[1:]
 dice = random.Random(seed)
@@ -21,5 +21,5 @@ for number in itertools.count():
             for step, value in [("order", kind), ("placed", placed)]:
                 connection.execute("insert into effect (subject, step, value) values (%s, %s, %s)", [id, step, value])
             start_work(connection, kind, {"id": id, "placed": placed, "key": "", "fails": dice.random() < 0.4}, id=id)
-    except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction):
+    except (UnavailableError, psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction):
         pass  # the database is failing over
