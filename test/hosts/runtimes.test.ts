@@ -1,6 +1,8 @@
 /** Runs one shop on each runtime, with the built package. */
 import { copyFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type BuildOptions, build } from 'esbuild'
 import { beforeAll, expect, it } from 'vitest'
 import { root } from '#support/checkout'
@@ -20,7 +22,7 @@ beforeAll(async () => {
   await npm(join(here, 'runtimes'), INSTALL)
   writeFileSync(app.file('package.json'), '{}')
   await npm(app.path, [...INSTALL, await pack(app.path), 'pg@8', 'valibot@1'])
-  for (const name of ['shop', 'server', 'function', 'cloudflare', 'slow-database'])
+  for (const name of ['shop', 'server', 'function', 'cloudflare', 'slow-database', 'http-step'])
     copyFileSync(join(here, `${name}.mjs`), app.file(`${name}.mjs`))
 })
 
@@ -43,6 +45,26 @@ it.for([['bun'], ['deno', 'run', '--allow-net', '--allow-env', '--allow-read', '
     await start()
     await host.orderThroughCrash(ORDERS, start)
     await expectBalanced(host)
+  },
+)
+
+it.for([['bun'], ['deno', 'run', '--allow-all']])(
+  'waits for a participant that is down, and then for its late response, on %s',
+  async ([name, ...args]) => {
+    const host = await openHost(app.path)
+    // Bun's `fetch` gives up after five minutes of silence. With this setting, it does so within 4 s.
+    const saga = host.spawn(binary(name as string), [...args, 'http-step.mjs'], {
+      BUN_CONFIG_HTTP_IDLE_TIMEOUT: '1',
+    })
+    const failures = 'select 1 from holdfast.holdfast_work_call where failure is not null'
+    await until(async () => !saga.running || (await host.column(failures)).length > 0)
+    const participant = createServer((_, response) =>
+      sleep(9_000).then(() => response.end('{"result":"encoded"}')),
+    )
+    participant.listen(host.port, '127.0.0.1')
+    await saga.exited
+    participant.close().closeAllConnections()
+    expect(await host.tickets()).toEqual(['encoded'])
   },
 )
 
