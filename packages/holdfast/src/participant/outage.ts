@@ -1,4 +1,5 @@
 import { isHoldfastError } from '../core/errors/errors.ts'
+import { retryHintOf } from '../core/errors/retry-hint.ts'
 import { blame, type Evidence, type LostConnections, STORE_FAILURES } from '../primitives/callback/blame.ts'
 import { isTooSlow } from '../store/engine/server-refusal.ts'
 
@@ -26,5 +27,6 @@ export function isOutage(error: unknown, evidence: Evidence, losses: LostConnect
   const losesOften = losses.record(key, cause === 'connection' && code !== 'STORE_BUSY')
   if (cause === 'connection') return !losesOften
   if (cause === 'store') return STORE_FAILURES.has(code) || OUTAGES_BEFORE_HANDLER.includes(code)
+  if (retryHintOf(error) === 'unavailable') return true
   return STORE_FAILURES.has(code) && !isTooSlow(error) && !isTooSlow(evidence.connection?.lost)
 }

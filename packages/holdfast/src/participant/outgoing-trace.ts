@@ -1,5 +1,5 @@
 import { activeTrace, type TraceHeaders } from '../core/context/trace.ts'
-import { runningAttempt } from './repeated-calls.ts'
+import { runningAttempt } from '../primitives/callback/running-attempt.ts'
 
 /**
  * Returns the trace to send to a participant. A process without a tracer, such as `holdfast serve`, passes on

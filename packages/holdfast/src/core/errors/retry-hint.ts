@@ -1,3 +1,5 @@
+import { isHoldfastError } from './errors.ts'
+
 /**
  * The properties with which your error controls the retry of its job, step or event handler. Holdfast ignores a
  * misspelled property, so let the compiler check them.
@@ -17,9 +19,14 @@ export interface RetryHints {
   readonly retryAfterMs?: number | undefined
 }
 
-/** Returns what an application's error says about its retry. Jobs, steps and handlers all use this function. */
+/**
+ * Returns what an error says about its retry. Jobs, steps, handlers and participants all use this function.
+ * A lock engine that is down counts as an unavailable service, but only for `acquire`, because a release fails
+ * after the work under the lock has run.
+ */
 export function retryHintOf(error: unknown): 'final' | 'unavailable' | undefined {
   const { final, isUnavailable }: RetryHints = Object(error)
   if (final === true) return 'final'
-  return isUnavailable === true ? 'unavailable' : undefined
+  const lacksLock = isHoldfastError(error, 'LOCK_ENGINE_UNAVAILABLE') && error.details?.action === 'acquire'
+  return isUnavailable === true || lacksLock ? 'unavailable' : undefined
 }

@@ -113,7 +113,8 @@ export function answerOfError(
   readonly retryAfterS?: number
 } {
   if (isOutage) {
-    const message = 'the database is busy or unavailable; the step may have run, but it is safe to retry'
+    const message =
+      'the database or another service is busy or unavailable; the step may have run, but it is safe to retry'
     return { status: 503, body: { error: { code: 'STEP_BUSY', message } }, retryAfterS: 1 }
   }
   if (!isHoldfastError(error)) return internalError()

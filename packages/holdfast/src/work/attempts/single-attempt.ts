@@ -6,8 +6,8 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import { trackWorkerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { copyData } from '../../core/validation/copy-data.ts'
-import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
+import { runningAttempt } from '../../primitives/callback/running-attempt.ts'
 import { underLease } from '../../primitives/callback/under-lease.ts'
 import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { Store } from '../../store/store.ts'
@@ -83,10 +83,16 @@ export class RunningStep {
   returned: { readonly value: unknown } | undefined
   state: 'running' | 'succeeded' | 'failed' = 'running'
   readonly #subject: AttemptSubject
+  readonly #controller: AbortController
 
-  constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
+  constructor(run: AttemptLimits['run'], subject: AttemptSubject, controller: AbortController) {
     this.run = run
     this.#subject = subject
+    this.#controller = controller
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal
   }
 
   /** Records that a transaction of this attempt has failed. `transaction` is its key in `outages`. */
@@ -285,7 +291,7 @@ export class SingleAttempt<T> {
 
   #begin(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const running = new RunningStep(this.#limits.run, this.#subject)
+      const running = new RunningStep(this.#limits.run, this.#subject, this.#controller)
       function fail(error: unknown): void {
         running.state = 'failed'
         reject(error)

@@ -1,0 +1,30 @@
+/**
+ * An attempt does not count if `acquire` throws because the engine is down. But the caller's own timeout may come
+ * first: by default, a handler and `acquire` both allow 30 s. That timeout has the same cause, so it must not count either.
+ */
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import type { RetryHints } from '../../core/errors/retry-hint.ts'
+import { whenAborted } from '../../core/time/abort.ts'
+import { runningAttempt } from '../../primitives/callback/running-attempt.ts'
+import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
+import type { LocalQueue } from './local-queue.ts'
+
+/**
+ * If the caller's attempt or transaction times out while the requests of `queue` are failing, marks that timeout as
+ * an outage. Returns a function that stops watching.
+ */
+export function watchCallerTimeouts(queue: Pick<LocalQueue, 'failure'>): () => void {
+  const callers = [runningAttempt.get(), ...enclosingScopes()].filter((caller) => caller !== undefined)
+  const stops = callers.map(({ signal }) =>
+    whenAborted(signal, () => {
+      const { reason } = signal
+      const isTimeout =
+        isHoldfastError(reason, 'STEP_TIMEOUT') || isHoldfastError(reason, 'TRANSACTION_TIMEOUT')
+      if (isTimeout && queue.failure !== undefined)
+        Object.assign(reason, { isUnavailable: true } satisfies RetryHints)
+    }),
+  )
+  return () => {
+    for (const stop of stops) stop()
+  }
+}

@@ -1,0 +1,9 @@
+import type { TraceHeaders } from '../../core/context/trace.ts'
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+
+/** The running attempt of a job or a step. `work/attempts/single-attempt.ts` sets it. */
+export const runningAttempt = sharedByCopies(
+  'attempts',
+  () => new AsyncVariable<{ readonly trace: TraceHeaders | undefined; readonly signal: AbortSignal }>(),
+)
