@@ -11,7 +11,7 @@ import type { SqliteDatabaseLike } from './sqlite-client.ts'
 
 export interface WalWatch {
   isDeleted(): boolean
-  /** True if the log is deleted, and someone else has created a new one. */
+  /** True if the log is deleted, and someone else has since created a new one or changed the database. */
   isReplaced(): boolean
   close(): void
 }
@@ -23,11 +23,19 @@ export function watchWal(db: SqliteDatabaseLike): WalWatch | undefined {
     const [{ file }] = db.prepare('pragma database_list').all() as [{ file: string }]
     if (!file || fs === undefined || !(fs.statSync(`${file}-wal`).nlink > 0)) return undefined
     const descriptor = fs.openSync(`${file}-wal`, 'r')
-    // If the database is gone too, as at the end of a test, nobody expects to find its commits again.
-    const isDeleted = () => fs.fstatSync(descriptor).nlink === 0 && fs.existsSync(file)
+    let deletedAtMs = Number.POSITIVE_INFINITY
+    const isDeleted = (): boolean => {
+      const { nlink, ctimeMs } = fs.fstatSync(descriptor)
+      if (nlink > 0) return false
+      // The deletion sets `ctime`, but so does a later write by one of the application's connections.
+      deletedAtMs = Math.min(deletedAtMs, ctimeMs)
+      // If the database is gone too, as at the end of a test, nobody expects to find its commits again.
+      return fs.existsSync(file)
+    }
     return {
       isDeleted,
-      isReplaced: () => isDeleted() && fs.existsSync(`${file}-wal`),
+      isReplaced: () =>
+        isDeleted() && (fs.existsSync(`${file}-wal`) || fs.statSync(file).mtimeMs > deletedAtMs),
       close: () => fs.closeSync(descriptor),
     }
   } catch {
@@ -39,6 +47,7 @@ const neverClosed: SqliteDatabaseLike[] = []
 
 /**
  * Closing a connection whose log was replaced would delete the new log unread, with the commits of other processes.
+ * If those commits are already in the database, closing would write the old log's pages over them.
  * The drivers also close it when it is garbage-collected, and when the process ends without `process.exit`.
  */
 export function neverClose(db: SqliteDatabaseLike): void {

@@ -228,6 +228,29 @@ it.each(['libsql', 'better-sqlite3', 'node:sqlite'])(
   },
 )
 
+const FIFTY_ORDERS = {
+  'other.mjs': 'const hf = connect(); for (let n = 0; n < 5; n++) await order(hf); await hf.close()',
+}
+/** Deletes the log while it has ten orders that are not in the database yet. The database has fifty. */
+const DELETE_LOG = `
+  ${RUN_OTHER}
+  const hf = connect()
+  await order(hf)
+  ;${COPY_FILE}
+  for (const name of ['shop.db-wal', 'shop.db-shm']) (await import('node:fs')).rmSync(name)`
+
+it.each(['libsql', 'better-sqlite3', 'node:sqlite'])(
+  'keeps the commits of a process that has come and gone since the deletion when it shuts down, with %s',
+  (library) => {
+    const program = `await load('${library}'); ${DELETE_LOG}; ${RUN_OTHER}; await hf.close()`
+    expect(run(program, FIFTY_ORDERS, { isKilled: false }).stored).toBe(100)
+  },
+)
+
+it('saves the commits of a deleted log when it shuts down, if nobody else has written', () => {
+  expect(run(`;${DELETE_LOG}; await hf.close()`, FIFTY_ORDERS, { isKilled: false }).stored).toBe(60)
+})
+
 it('reports a deleted log in its health, and leaves its jobs, sagas and events to another process', () => {
   const shop = `
     const hf = connect()
