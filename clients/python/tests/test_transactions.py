@@ -304,6 +304,22 @@ def test_stores_the_value_of_a_string_enum(stack):
     assert stack.sql("select topic from holdfast_outbox") == [("order.placed",)]
 
 
+@on("plain")
+def test_an_int_key_is_the_same_key_as_its_text(stack):
+    numbers = [0, -7, 42, 2**63, enum.IntEnum("Shop", {"BERLIN": 3}).BERLIN]
+    with stack.transaction() as db:
+        for key in [*numbers, "0", "-7", "42", "9223372036854775808", "3"]:
+            publish(db, "t", "e", 1, key=key)
+    rows = stack.sql("select message_key, partition_no from holdfast_outbox order by sequence")
+    assert rows[:5] == rows[5:]
+
+
+@pytest.mark.parametrize("key", [None, True, 1.0])
+def test_rejects_a_key_of_another_type(key):
+    with closing(sqlite3.connect(":memory:")) as db, raises("CONFIG_INVALID", "key must be"):
+        publish(db, "t", "e", 1, key=key)
+
+
 @pytest.mark.parametrize("value", [2**53, float("inf"), {1: 2}, {1}, b"x", Decimal("NaN"), Decimal("1e9999")])
 def test_rejects_a_payload_that_json_would_change(value):
     with closing(sqlite3.connect(":memory:")) as db, raises("PAYLOAD_INVALID", r"\$\.data\.a\[0\]"):

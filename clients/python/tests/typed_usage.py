@@ -79,6 +79,7 @@ class Order(TypedDict):
 def right_payloads(session: Session, order: Order, row: dict[str, Any]) -> None:
     publish(session, "t", "e", {"order": order, "rows": [row], "mixed": [1, "a", None]}, key="k")
     publish(session, "t", "e", {"price": Decimal(1), "at": [datetime.now()]}, key=uuid4())
+    publish(session, "t", "e", None, key=42)
     submit(session, [Step("a", "b", order, retry={"max_attempts": 3})], id="a", publish_to="t")
     once(session, "k", lambda: order, input=row)
 
@@ -112,7 +113,7 @@ async def wrong(session: Session, async_session: AsyncSession) -> None:
     publish(session, "t", "e", {1, 2}, key="k")  # type: ignore[arg-type]
     once(session, "k", lambda: Decimal(1))  # type: ignore[arg-type, return-value]
     Step("a", "b", retry={"maxAttempts": 3})  # type: ignore[arg-type]
-    publish(session, "t", "e", 1, key=1)  # type: ignore[arg-type]
+    publish(session, "t", "e", 1, key=1.5)  # type: ignore[arg-type]
     publish(session, "t", "e", 1)  # type: ignore[call-arg]
     check_fence(session, "a")  # type: ignore[arg-type]
     client.run([("a", "b")], id="a")  # type: ignore[list-item]

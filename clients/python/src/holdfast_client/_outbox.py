@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
-from typing import Literal
+from typing import Literal, cast
 
 from ._checks import TEN_YEARS_MS, as_text, check, epoch_ms, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
@@ -35,7 +35,7 @@ async def publish(
     type: str,
     data: Payload,
     *,
-    key: str | uuid.UUID,
+    key: str | int | uuid.UUID,
     id: str | uuid.UUID | None = None,
     headers: Mapping[str, str] | None = None,
     delay_ms: int | datetime = 0,
@@ -50,9 +50,10 @@ async def publish(
     with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until COMMIT.
     The queue keeps a finished event for `retention_ms`, by default an hour. `delay_ms` can also be an aware
     `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date or a time becomes a
-    string. Raises InvalidArgumentError before it writes.
+    string. An `int` key is the same key as its text. Raises InvalidArgumentError before it writes.
     """
-    key, message_id = as_text(key), as_text(uuid.uuid4() if id is None else id)
+    key = str(int(key)) if isinstance(key, int) and not isinstance(key, bool) else as_text(cast(str, key))
+    message_id = as_text(uuid.uuid4() if id is None else id)
     check(
         "publish",
         is_name("topic", topic),
