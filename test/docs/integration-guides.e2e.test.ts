@@ -2,7 +2,9 @@
  * Follows the guides to brokers, hosts and operations. The guide to Kafka runs with Kafka's other tests.
  * @module-tag slow
  */
-import { it, onTestFinished } from 'vitest'
+import { spawnSync } from 'node:child_process'
+import { expect, it, onTestFinished } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
 import { freePorts } from '#support/ports'
 import { ownNats, ownRabbitmq, redisServer, zookeeperServer } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
@@ -10,10 +12,36 @@ import { followGuide } from './follow-guide.ts'
 it.each([
   { page: 'find-a-race', packages: ['pg'] },
   { page: 'metrics-and-traces', packages: ['libsql', 'zod'] },
-  { page: 'nestjs', packages: ['@nestjs/common', '@nestjs/core', 'typeorm', 'pg', 'zod'] },
   { page: 'serverless', packages: ['pg'] },
   { page: 'studio', packages: ['libsql'] },
 ])('$page prints the output that it shows', followGuide)
+
+it('nestjs prints the output that it shows, and its upgrade check runs no pending saga', async () => {
+  const [port] = await freePorts(1)
+  await followGuide({
+    page: 'nestjs',
+    packages: ['@nestjs/common', '@nestjs/core', '@nestjs/platform-express', 'typeorm', 'pg', 'zod'],
+    env: { PORT: `${port}` },
+    async afterwards(folder) {
+      await using production = await freshHoldfast('postgres')
+      const { hf, url, query } = production
+      const released = hf.saga('booking', (s) => s.step('hold', () => {}).then(() => s.receive('paid')))
+      const start = (count: number) => released.startMany(hf, Array(count).fill({ input: undefined }))
+      await start(300)
+      await hf.worker([released]).drain()
+      await start(20)
+      const stored = () => query('select * from holdfast.holdfast_work order by id')
+      const before = await stored()
+      const { status, stdout } = spawnSync(process.execPath, ['--import', 'tsx', 'check-upgrade.ts'], {
+        cwd: folder.path,
+        env: { ...process.env, DATABASE_URL: url },
+        encoding: 'utf8',
+      })
+      expect([status, stdout]).toEqual([1, expect.stringMatching(/^found [1-9]/)])
+      expect(await stored()).toEqual(before)
+    },
+  })
+})
 
 it('run-in-production prints the output that it shows', async () => {
   const [port] = await freePorts(1)

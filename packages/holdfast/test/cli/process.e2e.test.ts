@@ -1,6 +1,6 @@
 /** Runs the command line as a process, to test pipes, streams and driver loading. Requires a build. */
 
-import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
@@ -59,6 +59,15 @@ it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s
   )
   expect({ code, err }).toEqual({ code: 0, err: '' })
   expect(JSON.parse(out)).toMatchObject({ checked: 0 })
+})
+
+it('points to the script for NestJS if the module of check-upgrade exports no saga', async () => {
+  const module = folder.file('app.module.mjs')
+  writeFileSync(module, 'export class AppModule {}')
+  const { code, err } = await run(['sagas', 'check-upgrade', '--module', module, '--store', store])
+  const [, page = '', anchor] = /(docs\S+\.md)#([\w-]+)/.exec(err) ?? []
+  expect([code, anchor]).toEqual([64, 'check-an-upgrade'])
+  expect(readFileSync(join(root, page), 'utf8')).toContain('## Check an upgrade\n')
 })
 
 describe('without installed drivers', () => {

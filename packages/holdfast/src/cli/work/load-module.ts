@@ -17,7 +17,11 @@ export async function loadSagas(path: string, shard: string | undefined): Promis
     values.push(...set.named('--shard', shard ?? home).shard.work)
   }
   const definitions: ResolvedDefinition[] = values.flatMap((value) => value?.[WORK]?.definition ?? [])
-  if (definitions.length === 0) throw usageError(`${path} exports no saga`)
+  if (definitions.length === 0)
+    throw usageError(
+      `${path} exports no saga; if NestJS providers hold your sagas, call checkUpgrade in a script that starts no worker ` +
+        '(see docs/how-to/nestjs.md#check-an-upgrade)',
+    )
   return [...new Map(definitions.map((definition) => [definition.name, definition])).values()]
 }
 
