@@ -107,7 +107,7 @@ export class TopicFormat {
     }
     const output = yield* wait(checkSchema(subject, schema, data))
     const key = this.#keyOf(output)
-    const reduced = yield* stripFields(schema, data, output)
+    const reduced = yield* stripFields(subject, schema, data, output)
     const id = given?.id ?? randomUUID()
     const content = contentOf(toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key), key)
     checkSize(subject, content.payload, maxPayloadBytes)

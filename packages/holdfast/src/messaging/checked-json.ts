@@ -21,7 +21,7 @@ export function* toCheckedJson(
   checkSize(subject, json, maxBytes)
   const output = yield* wait(checkSchema(subject, schema, JSON.parse(json), value))
   const whole = JSON.parse(json)
-  const reduced = yield* stripFields(schema, whole, output)
+  const reduced = yield* stripFields(subject, schema, whole, output)
   return { json: reduced === whole ? json : withExponents(JSON.stringify(reduced)), output }
 }
 

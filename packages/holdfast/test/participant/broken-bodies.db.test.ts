@@ -76,12 +76,15 @@ it.for([
 
 const LONG_ID = '4611686018427387905'
 
-it.for(['node:http', 'express.json()'])('never runs a step with a rounded integer on %s', async (server) => {
+const SERVERS = ['node:http', 'express.json()', 'express.raw()']
+
+it.for(SERVERS)('never runs a step with a rounded integer on %s', async (server) => {
   await using opened = await freshHoldfast('sqlite')
   const inputs: unknown[] = []
   const record = (_: unknown, input: unknown) => void inputs.push(input)
   const step = toNodeHandler(sagaStep(opened.hf, { do: record, compensate: record }))
-  const app = express().use(express.json()).post('/', step)
+  const parser = server === 'express.raw()' ? express.raw({ type: 'application/json' }) : express.json()
+  const app = express().use(parser).post('/', step)
   await using service = await listen(createServer(server === 'node:http' ? step : app))
   async function call(saga: string, phase: string, id: string | number) {
     const headers = { ...headersOf(saga), 'holdfast-phase': phase }
@@ -98,7 +101,8 @@ it.for(['node:http', 'express.json()'])('never runs a step with a rounded intege
   expect(await call('b', 'compensate', LONG_ID)).toEqual(rejected)
   expect(inputs).toEqual([[LONG_ID, Number.MAX_SAFE_INTEGER, 0.1 + 0.2]])
   // JavaScript has written this number itself. After a body parser, it looks exactly like a rounded one.
-  expect(await call('c', 'do', 2 ** 62)).toEqual(server === 'node:http' ? accepted : rejected)
+  const needsRawBody = [400, expect.stringContaining('mount this route without the parser')]
+  expect(await call('c', 'do', 2 ** 62)).toEqual(server === 'express.json()' ? needsRawBody : accepted)
 })
 
 it('logs which call has failed', async () => {

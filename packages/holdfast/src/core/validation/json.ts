@@ -114,7 +114,11 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     }
     const prototype = Object.getPrototypeOf(v)
     if (prototype !== null && Object.getPrototypeOf(prototype) !== null) {
-      reject(path, `an instance of ${prototype.constructor?.name ?? 'a class'} cannot be encoded as JSON`)
+      const remedy = Symbol.iterator in v ? 'convert it to an array' : 'copy its fields into a plain object'
+      reject(
+        path,
+        `an instance of ${prototype.constructor?.name ?? 'a class'} cannot be encoded as JSON; ${remedy}`,
+      )
     }
   }
 }

@@ -17,6 +17,18 @@ const INVALID: [title: string, fields: Fields, code: string, pattern: RegExp][] 
   ['cyclic data', { data: cyclic }, 'PAYLOAD_INVALID', /contains itself/],
   ['a NUL in the data', { data: { a: ['b\0'] } }, 'PAYLOAD_INVALID', /\$\.a\[0\].*NUL/],
   ['a bigint in the data', { data: { a: 1n } }, 'PAYLOAD_INVALID', /\$\.a: a bigint/],
+  [
+    'a class instance as the data',
+    { data: new (class OrderPlaced {})() },
+    'PAYLOAD_INVALID',
+    /an instance of OrderPlaced .*; copy its fields into a plain object/,
+  ],
+  [
+    'a Set in the data',
+    { data: { a: new Set() } },
+    'PAYLOAD_INVALID',
+    /\$\.a: .*Set.*; convert it to an array/,
+  ],
   ['no data', { data: undefined }, 'PAYLOAD_INVALID', /undefined cannot be encoded as JSON/],
   ['an empty key', { key: '' }, 'CONFIG_INVALID', /^topic.publish: .*must be a non-empty string/],
   ['a numeric key', { key: 5 }, 'CONFIG_INVALID', /^topic.publish: .*must be a non-empty string/],

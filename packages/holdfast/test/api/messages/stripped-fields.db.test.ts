@@ -43,3 +43,32 @@ it.each<[string, StandardSchemaV1, unknown]>([
     expect(rows.map(({ payload }) => JSON.parse(payload).data)).toEqual([data])
   }
 })
+
+class User {
+  id = 1
+  hash = 'secret'
+}
+
+/** Like Joi with `stripUnknown`, this schema returns a copy that has the prototype of its input. */
+const keeping = (...names: string[]) =>
+  z.any().transform((given) => {
+    const kept = Object.fromEntries(names.map((name) => [name, given[name]]))
+    return Object.setPrototypeOf(kept, Object.getPrototypeOf(given))
+  })
+
+it('never passes encode a class instance with a field that the schema has stripped', async () => {
+  const encode = ({ data }: { data: unknown }) => ({ value: JSON.stringify(data) })
+  const publish = (user: StandardSchemaV1, given: object) =>
+    db.hf
+      .topic('t', { events: { e: z.object({ user: user as z.ZodType }) }, key: () => 'k', encode })
+      .publish(db.hf, 'e', { user: given })
+  await expect(publish(keeping('id'), new User())).rejects.toMatchObject({
+    code: 'PAYLOAD_INVALID',
+    message: expect.stringMatching(/an instance of User; copy its fields into a plain object/),
+  })
+  await publish(keeping('id'), { ...new User() })
+  await publish(keeping('id', 'hash'), new User())
+  await publish(z.instanceof(User), new User())
+  const rows = await db.query<{ payload: string }>('delete from holdfast_outbox returning payload')
+  expect(rows.map(({ payload }) => JSON.parse(payload).user.hash)).toEqual([undefined, 'secret', 'secret'])
+})
