@@ -30,7 +30,7 @@ async function serveBookings(options: Partial<HoldfastModuleOptions> = {}) {
   const root = { module: class App {}, imports: [HoldfastModule.forRoot({ hf, ...options })], providers }
   const app = await NestFactory.create(root, { logger: false })
   app.use(async (request: IncomingMessage, response: ServerResponse) => {
-    const result = booking.run(request.url === '/unpaid', { id: request.url })
+    const result = booking.run(request.url === '/unpaid', { id: String(request.url) })
     response.setHeader('connection', 'close')
     response.end(await result.catch(({ code, outcome }) => `${code} ${outcome}`))
   })
