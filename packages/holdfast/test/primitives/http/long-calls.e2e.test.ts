@@ -18,7 +18,7 @@ await import(SHORT_LIMITS)
 describe.each([
   ['headers', 'UND_ERR_HEADERS_TIMEOUT'],
   ['body', 'UND_ERR_BODY_TIMEOUT'],
-])('while the %s of a response is late', (part, code) => {
+])('while a response lacks its %s', (part, code) => {
   /** Responds only after two plain calls of `fetch`, which began later, have given up one after the other. */
   async function slowService(body: string) {
     const calls: unknown[][] = []
