@@ -16,7 +16,7 @@ describeWith(server ?? { missing: 'rabbitmq-server is not installed' }, 'RabbitM
 
     await using broker = rabbitmqBroker(() => new Connection(url))
     await broker.declare({ topic: 'orders', group: 'billing' })
-    const message = { id: '1', topic: 'orders', key: 'eu', headers: {}, payload: '1' }
+    const message = { id: '1', topic: 'orders', key: 'eu', headers: {}, payload: '1', publishedAtMs: 0 }
     expect(await broker.publish([message], new AbortController())).toEqual([{ kind: 'stored' }])
     for (const topic of ['orders', 'missing'])
       await expect(broker.declare({ topic, group: 'forbidden' })).rejects.toMatchObject({
