@@ -4,6 +4,7 @@
  */
 import type { Holdfast, OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
+import { updateVersioned } from 'holdfast/lock'
 import { holdfast } from 'holdfast/pg'
 import { describe, expect, it } from 'vitest'
 import { InterruptingPool } from '#support/database/interrupting-pool'
@@ -125,6 +126,18 @@ it('runs the work of once or returns its stored result, while the cleanup delete
     compete: async () => hasBegunWork || query('delete from holdfast.holdfast_idempotency_record'),
   })
   expect(new Set(outcomes)).toEqual(new Set(['first', 'second']))
+})
+
+it('updates a row or reports a conflict, while that row reaches the expected version', async () => {
+  await using opened = await open()
+  const { hf, query } = opened
+  await query('create table dish (id text primary key, name text, version integer not null)')
+  const outcomes = await opened.atEachRoundTrip({
+    prepare: (number) => query(`insert into dish values ('${idOf(number)}', 'soup', 1)`),
+    call: (number) => updateVersioned(hf, 'dish', { id: idOf(number) }, 2, { name: 'stew' }),
+    compete: (number) => query(`update dish set version = 2 where id = '${idOf(number)}'`),
+  })
+  expect(new Set(outcomes)).toEqual(new Set(['3', 'VERSION_CONFLICT']))
 })
 
 describe('over Thrift', () => {
