@@ -110,6 +110,21 @@ describe.each(Object.entries(CALLERS))('%s', (_, call) => {
     expect(isDone).toBe(true)
   })
 
+  it('waits for a silent engine, if the attempt times out before the first request does', async () => {
+    const { hf, locks, proxy, hasFailed } = await open()
+    await locks.withLock('first', () => {})
+    let attempts = 0
+    proxy.blackHole()
+    async function work(): Promise<void> {
+      if (++attempts === 1) await locks.withLock('seat', () => {}, { waitTimeoutMs: 4_000 })
+    }
+    await call(hf, work, 2_500)
+    await until(async () => attempts > 1 || hasFailed())
+    proxy.heal()
+    proxy.cut()
+    expect(attempts).toBe(2)
+  })
+
   it.for(ENDINGS)('uses up its attempt on a lock that is taken if %s', async ([, limits]) => {
     const { hf, locks, hasFailed } = await open()
     await using _taken = await locks.acquire('seat')
