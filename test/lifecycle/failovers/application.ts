@@ -157,6 +157,8 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
   const checkout = hf.saga('checkout', async (s, { id, placed, fails }: Order) => {
     const payment = s.id()
     const reserved = await reversible(s, id, 'reserve')
+    // Approvals and cancellations often arrive during this step, and stay in the worker's memory until it ends.
+    await s.step('review', () => sleep(dice.below(6_000)))
     await s.step('charge', (c) => callOutside(id, 'charge', `${placed} ${c.idempotencyKey} ${payment}`), {
       compensate: (c) => callOutside(id, 'refund', `${placed} ${c.idempotencyKey}`),
     })

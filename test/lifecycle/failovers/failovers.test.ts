@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { holdfast } from 'holdfast'
-import { expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { LaggingCluster } from '#support/database/lagging-standby'
 import { freePorts } from '#support/ports'
-import { type Fixture, startFixture } from '#support/process'
+import { bundled, type Fixture, startFixture } from '#support/process'
 import { type Dice, diceOf } from '../dice.ts'
 import { type Effect, Ledger } from '../ledger.ts'
 import { numbersIn, seedsOfRun } from '../seeds.ts'
@@ -19,6 +19,11 @@ import { audit, UNFINISHED } from './audit.ts'
 /** A full run also kills workers and restores backups, and adds an ORM, a participant and starts from Python. */
 const isFull = !process.env.HOLDFAST_TEST_SHORT
 const [failovers = isFull ? 25 : 14] = numbersIn('FAILOVERS') ?? []
+
+const programOf = (role: 'web' | 'worker') => fileURLToPath(new URL(`${role}-process.ts`, import.meta.url))
+
+// Bundling blocks the process. If that happened later, PostgreSQL could end another seed's migration as idle.
+beforeAll(() => void [programOf('web'), programOf('worker')].map(bundled))
 
 it.concurrent.for(seedsOfRun([1, 2]))(
   `keeps its guarantees through ${failovers} failovers with seed %i`,
@@ -84,8 +89,7 @@ async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
   const started: Fixture<Effect>[] = []
   function start(role: 'web' | 'worker'): Fixture<Effect> {
     const args = [JSON.stringify({ ...deployment, seed: dice.seed() })]
-    const file = new URL(`${role}-process.ts`, import.meta.url)
-    started.push(startFixture(file, { args, isKilledByCaller: true }))
+    started.push(startFixture(programOf(role), { args, isKilledByCaller: true }))
     return started.at(-1) as Fixture<Effect>
   }
   async function kill(fixture: Fixture<Effect>): Promise<void> {

@@ -70,7 +70,7 @@ async function place(id: string): Promise<void> {
   const number = String(await patiently(() => ids.next()))
   await request('order', id, (tx) => write(tx, id, 'id', number).then(() => save(tx, order, kind, isFromSql)))
   if (kind === 'keyed') return
-  if (kind === 'checkout') void sleep(dice.pick([0, dice.below(3_000)])).then(() => approve(id))
+  if (kind === 'checkout') void sleep(dice.pick([0, 1, 1, 1]) * dice.below(4_000)).then(() => approve(id))
   if (dice.chance(0.2)) void cancel(id, kind)
   if (isFromSql) return
   noteOutside(id, 'waits')
