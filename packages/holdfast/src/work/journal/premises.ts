@@ -32,6 +32,11 @@ export function isCallVersion(premise: Premise | undefined): premise is CallVers
   return typeof premise === 'object' && 'position' in premise
 }
 
+/** False for SQLite, which has no server, and for Citus, where a statement can run on any of several servers. */
+export function hasServerRun({ dialect, schemaCheck }: Store): boolean {
+  return !dialect.singleWriter && schemaCheck.hasCitus !== true
+}
+
 export const PREMISE = columns(
   'position stage attempts delivery_order claimed_at_ms signal_incarnation signal_number sent_at_ms server_run',
 )

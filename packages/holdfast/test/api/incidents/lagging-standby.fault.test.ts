@@ -7,7 +7,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast, type OwnTransaction, silentLog, sql } from 'holdfast'
-import { sagaStep, toNodeHandler } from 'holdfast/http'
+import { callStep, sagaStep, toNodeHandler } from 'holdfast/http'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { holdfast as onPool } from 'holdfast/pg'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -409,7 +409,7 @@ describe('on PostgreSQL', () => {
     },
   )
 
-  it.for(['the step', 'the step and its record', 'the compensation'])(
+  it.for(['the step', 'the step and its record', 'the compensation', 'a step that callStep has sent'])(
     'calls a participant in the same database again, if a failover has lost %s',
     async (lost) => {
       const { hf, lag, failOver, effects } = await open('postgres')
@@ -429,7 +429,11 @@ describe('on PostgreSQL', () => {
       const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
       const checkout = hf.saga('checkout', async (s) => {
         await s.step('begin', beginning.pass)
-        await s.http('hold', { url, input: null, compensate: true })
+        if (lost === 'a step that callStep has sent')
+          await s.step('hold', async ({ caller: saga, step, epoch }) => {
+            await callStep(url, { saga, step, epoch, phase: 'do', input: null })
+          })
+        else await s.http('hold', { url, input: null, compensate: true })
         if (lost === 'the compensation') throw new Error('out of stock')
       })
       await hf.worker([checkout], WORKER).start()
@@ -448,6 +452,20 @@ describe('on PostgreSQL', () => {
       expect(await effects()).toEqual(lost === 'the compensation' ? ['hold', 'release'] : ['hold'])
     },
   )
+
+  it('does not repeat a plain step after a restart', async () => {
+    const { hf } = await open('postgres')
+    const mailing = gate()
+    let mails = 0
+    const welcome = hf.saga('welcome', (s) => s.step('mail', () => mailing.pass().then(() => ++mails)))
+    await hf.worker([welcome], WORKER).start()
+    const started = await welcome.start(hf)
+    await mailing.reached
+    await cluster.restart()
+    mailing.open()
+
+    expect(await started.result()).toBe(1)
+  })
 
   it('issues no id twice, even if a failover loses the reservation that followed the previous one', async () => {
     const { hf, lag, failOver } = await open('postgres')
