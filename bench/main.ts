@@ -78,12 +78,19 @@ process.exit()
 
 async function run(name: string): Promise<BenchResult> {
   const { bench } = await (BENCHES[name] as () => Promise<{ bench: Bench }>)()
-  const server = bench.withoutServer ? { url: '', stop: async () => {} } : await startServer()
+  const server = bench.withoutServer ? undefined : await startServer()
   try {
     const progress = (text: string) => console.error(text)
-    return await bench.run({ serverUrl: server.url, rounds, scale, only: values.only, progress })
+    const result = await bench.run({
+      serverUrl: server?.url ?? '',
+      rounds,
+      scale,
+      only: values.only,
+      progress,
+    })
+    return { ...result, server: server?.description }
   } finally {
-    await server.stop()
+    await server?.stop()
   }
 }
 

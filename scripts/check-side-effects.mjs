@@ -70,8 +70,11 @@ const RULES = [
   {
     pattern: /\bprocess\s*\.\s*(?:env|exit|argv)\b/g,
     reason: 'only cli may use process.env, process.exit and process.argv',
-    // It keeps the drivers from closing a connection in a process that is already exiting.
-    isExempt: (path) => path === `${PRODUCTION}store/sqlite/sqlite-wal.ts`,
+    isExempt: (path) =>
+      // It keeps the drivers from closing a connection in a process that is already exiting.
+      path === `${PRODUCTION}store/sqlite/sqlite-wal.ts` ||
+      // It searches the PATH for a folder that has both `initdb` and `postgres`.
+      path === 'packages/devtools/src/postgres/binaries.ts',
   },
   {
     pattern: /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g,

@@ -50,7 +50,7 @@ jobs:
         with:
           go-version-file: packages/devtools/test/cli/hunt/shops/go.mod
           cache: false
-      - if: matrix.step == 'server-versions'
+      - if: matrix.step == 'server-versions' || matrix.step == 'postgres-versions' || matrix.step == 'long'
         uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ inputs.all && '--all' || '' }} ${{ matrix.step }}
 

@@ -17,6 +17,8 @@ export interface BenchTarget {
 
 export interface BenchResult {
   readonly bench: string
+  /** The version and origin of the PostgreSQL server. `main.ts` adds it. */
+  readonly server?: string | undefined
   readonly rows: readonly BenchRow[]
   readonly targets: readonly BenchTarget[]
 }
@@ -96,8 +98,8 @@ export function pairedRatio(
   return median(ratios)
 }
 
-export function printReport({ bench, rows, targets }: BenchResult): void {
-  console.log(`\n${bench}`)
+export function printReport({ bench, server, rows, targets }: BenchResult): void {
+  console.log(`\n${bench}${server === undefined ? '' : ` on ${server}`}`)
   table(
     ['metric', 'system', 'median', 'unit', 'runs', 'lost', 'duplicated'],
     rows.map((r) => [

@@ -1,21 +1,30 @@
 import { createServer } from 'node:net'
 import { TemporaryPostgres } from 'holdfast-devtools/internal/postgres'
 import pg from 'pg'
+import { replacementIfOlderThan } from '../../test/support/packages/postgres-release.ts'
 
 export interface Server {
   readonly url: string
+  /** The server's version and origin. */
+  readonly description: string
   stop(): Promise<void>
 }
 
 /** Starts PostgreSQL with default durability (fsync, synchronous_commit and full_page_writes on). */
 export async function startServer(): Promise<Server> {
   const given = process.env.HOLDFAST_BENCH_POSTGRES_URL
-  return given ? { url: given, stop: async () => {} } : startOwnServer()
+  if (!given) return startOwnServer()
+  const pool = openPool(given, 1)
+  const { rows } = await pool.query('show server_version').finally(() => pool.end())
+  const description = `PostgreSQL ${rows[0].server_version} at HOLDFAST_BENCH_POSTGRES_URL`
+  return { url: given, description, stop: async () => {} }
 }
 
 export function startOwnServer(settings: Readonly<Record<string, string>> = {}): Promise<Server> {
   const durable = { fsync: 'on', full_page_writes: 'on' }
   return TemporaryPostgres.start({
+    // The benchmarks that count pages call `pg_stat_force_next_flush`, which is new in PostgreSQL 15.
+    binaries: replacementIfOlderThan(15),
     settings: { ...durable, max_connections: '200', max_prepared_transactions: '100', ...settings },
   })
 }

@@ -47,9 +47,10 @@ async function addressOf(text: string): Promise<Address> {
     cleanUp.push(() => rmSync(folder, { recursive: true, force: true }))
     return { kind: 'sqlite', path: join(folder, 'bank.db') }
   }
-  if (text === 'embedded-postgres') {
+  if (text === 'temporary') {
     const server = await TemporaryPostgres.start()
     cleanUp.push(() => server.stop())
+    if (!given.json) process.stdout.write(`Started ${server.description}\n`)
     return { kind: 'postgres', url: server.url }
   }
   if (text.startsWith('sqlite:')) return { kind: 'sqlite', path: resolve(text.slice('sqlite:'.length)) }

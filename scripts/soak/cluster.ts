@@ -1,25 +1,17 @@
 /** Two PostgreSQL servers under Patroni and etcd, behind one address. Replication starts asynchronous. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import {
-  chownSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
+import { chownSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream'
 import pg from 'pg'
 import { freePorts } from '#support/ports'
+import { debianPostgres } from '#support/postgres-server'
 import { findBinary } from '#support/servers'
 import { until } from '#support/wait'
+import { debianFolders } from '../../packages/devtools/src/postgres/binaries.ts'
 
-const DEBIAN_POSTGRES = '/usr/lib/postgresql'
 const SLOWLY = { intervalMs: 500, deadlineMs: 300_000 }
 
 export class Cluster {
@@ -161,7 +153,7 @@ export class Cluster {
 }
 
 export function isPatroniInstalled(): boolean {
-  return findBinary('patroni') !== undefined && existsSync(DEBIAN_POSTGRES)
+  return findBinary('patroni') !== undefined && debianFolders().length > 0
 }
 
 /** Runs one statement on a new connection, without Holdfast. */
@@ -191,7 +183,6 @@ interface Node {
 }
 
 function configuration({ name, folder, port, apiPort }: Omit<Node, 'pid'>, etcdUrl: string): object {
-  const version = Math.max(...readdirSync(DEBIAN_POSTGRES).map(Number))
   return {
     scope: 'soak',
     name,
@@ -213,7 +204,7 @@ function configuration({ name, folder, port, apiPort }: Omit<Node, 'pid'>, etcdU
       listen: `127.0.0.1:${port}`,
       connect_address: `127.0.0.1:${port}`,
       data_dir: join(folder, 'data'),
-      bin_dir: join(DEBIAN_POSTGRES, String(version), 'bin'),
+      bin_dir: debianPostgres(),
       authentication: { superuser: { username: 'postgres' }, replication: { username: 'replicator' } },
       pg_hba: ['host all all 127.0.0.1/32 trust', 'host replication all 127.0.0.1/32 trust'],
       basebackup: ['no-sync', { checkpoint: 'fast' }],

@@ -4,7 +4,9 @@ import { createAdmin } from 'holdfast/admin'
 import pg from 'pg'
 import * as v from 'valibot'
 import { beforeEach, expect, it } from 'vitest'
+import { replacementIfOlderThan } from '#support/packages/postgres-release'
 import { freshDatabase } from '#support/postgres'
+import { startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 import {
   idleDrain,
@@ -122,12 +124,11 @@ it('sends the result of once, and the row of a step, with COMMIT', async () => {
   expect(process.sent.length / 50).toBeLessThan(2.6)
 })
 
-it('needs at most 4.3 round trips and 1,500 bytes of WAL for a message', async ({ skip }) => {
-  await using process = new Process(url)
-  skip(
-    (await process.number("current_setting('server_version_num')")) < 180_000,
-    'needs the WAL of each session',
-  )
+it('needs at most 4.3 round trips and 1,500 bytes of WAL for a message', async () => {
+  // Older versions do not count the WAL of each session.
+  await using server = await startPostgres({}, replacementIfOlderThan(18))
+  await using process = new Process(server.url)
+  await process.open().migrate()
   await process.pool.query('create table entry (id integer primary key)')
   let handled = 0
   const INSERT = 'insert into entry values ($1)'

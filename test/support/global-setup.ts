@@ -1,7 +1,8 @@
 /** Runs once in the main process, before the tests that need a database. Workers inherit its environment. */
 import type { TestProject } from 'vitest/node'
 import { type DatabaseSources, prepareDatabaseSources } from './database/sources.ts'
-import { startPostgres } from './postgres-server.ts'
+import { replacementIfOlderThan } from './packages/postgres-release.ts'
+import { type PostgresServer, startPostgres } from './postgres-server.ts'
 import { openRunFolder } from './run-folder.ts'
 import { stopSharedServers } from './servers.ts'
 
@@ -13,6 +14,8 @@ declare module 'vitest' {
     databaseSources: DatabaseSources
     /** Whether tests take turns on migrated databases. vitest.config.ts sets it for the quick tests. */
     reusesDatabases?: boolean
+    /** The oldest major version of PostgreSQL that has what the project's tests use. */
+    oldestPostgres?: number
   }
 }
 
@@ -24,7 +27,8 @@ export default async function setup(project: TestProject): Promise<() => Promise
   }
   process.once('exit', killSync) // an interrupted run does not reach the teardown
   const given = process.env.HOLDFAST_TEST_POSTGRES_URL
-  const own = given === undefined ? await startPostgres().catch(endRun) : undefined
+  const own = given === undefined ? await startSharedServer(project).catch(endRun) : undefined
+  if (own !== undefined) console.log(`Started ${own.description}`)
   const postgresUrl = given ?? own?.url ?? ''
   project.provide('postgresUrl', postgresUrl)
   process.env.HOLDFAST_TEST_POSTGRES_URL = postgresUrl
@@ -38,6 +42,12 @@ export default async function setup(project: TestProject): Promise<() => Promise
     // In watch mode, the next run starts a new server.
     if (own !== undefined) delete process.env.HOLDFAST_TEST_POSTGRES_URL
   }
+}
+
+async function startSharedServer(project: TestProject): Promise<PostgresServer> {
+  const { oldestPostgres } = project.getProvidedContext()
+  const isChosen = oldestPostgres === undefined || process.env.HOLDFAST_TEST_POSTGRES_VERSION
+  return startPostgres({}, isChosen ? undefined : replacementIfOlderThan(oldestPostgres))
 }
 
 /** If the setup threw this error, Vitest would first report "No test files found". */

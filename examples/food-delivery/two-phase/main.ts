@@ -72,6 +72,7 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
       ? await TemporaryPostgres.start({ settings: { max_prepared_transactions: '100' } })
       : { url: options.postgresUrl, stop: async () => {} }
   try {
+    if (!json && server instanceof TemporaryPostgres) io.out(wrap(`Started ${server.description}`))
     if (!json)
       io.out(
         wrap(

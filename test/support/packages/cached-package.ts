@@ -3,15 +3,14 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writ
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
+export const CACHE = join(tmpdir(), 'holdfast-packages')
+
 /** Returns the folder of a version of an npm package that the checkout does not have. Installs and caches it if needed. */
 export function cachedPackage(name: string, version: string): string {
-  const cache = join(tmpdir(), 'holdfast-packages')
-  const folder = join(cache, `${name.replaceAll('/', '-')}@${version}`)
+  const folder = join(CACHE, `${name.replaceAll('/', '-')}@${version}`)
   const installed = join(folder, 'node_modules', name)
   if (existsSync(installed)) return installed
-  mkdirSync(cache, { recursive: true })
-  const fresh = mkdtempSync(join(cache, 'new-'))
-  chmodSync(fresh, 0o755) // under root, PostgreSQL runs as another user
+  const fresh = freshFolder()
   writeFileSync(
     join(fresh, 'package.json'),
     JSON.stringify({ private: true, allowScripts: { [name]: true } }),
@@ -28,4 +27,12 @@ export function cachedPackage(name: string, version: string): string {
     if (!existsSync(installed)) throw error
   }
   return installed
+}
+
+/** Creates an empty folder in the cache, for a download. */
+export function freshFolder(): string {
+  mkdirSync(CACHE, { recursive: true })
+  const fresh = mkdtempSync(join(CACHE, 'new-'))
+  chmodSync(fresh, 0o755) // under root, PostgreSQL runs as another user
+  return fresh
 }

@@ -3,13 +3,13 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { CliError, EXIT, type Invocation, storeAddress, textValue, usageError } from 'holdfast/internal/cli'
-import { findPostgres, type InstalledPostgres } from '../../postgres/binaries.ts'
+import { findPostgres, HOW_TO_INSTALL } from '../../postgres/binaries.ts'
 import type { Race } from '../../race/index.ts'
 import { type CommandPostgres, type ServerOptions, startCommandPostgres } from './command-postgres.ts'
 import { findRacePool, type RacePool } from './race-pool.ts'
 
 /** The value of `--store` that selects a temporary server, regardless of the environment. */
-export const EMBEDDED = 'embedded-postgres'
+export const TEMPORARY = 'temporary'
 
 interface RaceFileDatabase {
   /** The temporary server's connection string. Only this run uses that server, so its rows are safe to delete. */
@@ -41,7 +41,7 @@ export async function prepareDatabase(
   options?: ServerOptions,
 ): Promise<RaceFileDatabase> {
   const store = textValue(invocation, 'store')
-  if (store !== undefined && store !== EMBEDDED) {
+  if (store !== undefined && store !== TEMPORARY) {
     const address = storeAddress(invocation)
     if (address.kind === 'sqlite')
       throw usageError('race needs PostgreSQL, not SQLite: pass --store postgres://… or omit --store')
@@ -49,13 +49,12 @@ export async function prepareDatabase(
   }
   if (store === undefined && isNamed(invocation.io.env))
     return existingDatabase(setEnvironment(pgVariablesFromUrl(invocation.io.env)))
-  const installed = findPostgres()
-  if (installed === undefined) {
-    if (store === EMBEDDED) throw databaseMissingError()
+  if (findPostgres().next().done) {
+    if (store === TEMPORARY) throw databaseMissingError()
     return withoutServer()
   }
-  const temporary = await reserve(installed, invocation, options)
-  if (store === EMBEDDED) await temporary.start()
+  const temporary = await reserve(invocation, options)
+  if (store === TEMPORARY) await temporary.start()
   return temporary
 }
 
@@ -101,11 +100,7 @@ interface Reserved extends RaceFileDatabase {
  * Reserves a free port for the temporary server by listening on the port. The listener also detects if a race
  * file connects before the server has started.
  */
-async function reserve(
-  installed: InstalledPostgres,
-  { io }: Invocation,
-  options?: ServerOptions,
-): Promise<Reserved> {
+async function reserve({ io }: Invocation, options?: ServerOptions): Promise<Reserved> {
   let early = false
   const holder = createServer((socket) => {
     early = true
@@ -123,8 +118,8 @@ async function reserve(
   const start = async (): Promise<void> => {
     if (server !== undefined) return
     await close(holder)
-    server = await startCommandPostgres(installed, address, options)
-    io.err(`holdfast: started a temporary PostgreSQL server from ${EMBEDDED} ${installed.version}\n`)
+    server = await startCommandPostgres(address, options)
+    io.err(`holdfast: started a temporary ${server.description}\n`)
   }
   return {
     start,
@@ -233,8 +228,8 @@ function databaseMissingError(cause?: unknown): CliError {
   return new CliError(
     'DATABASE_MISSING',
     EXIT.unreachable,
-    'no database is specified, and embedded-postgres has no binaries here: ' +
-      'install without --omit=optional, pass --store postgres://…, or set DATABASE_URL',
+    'no database is specified, and PostgreSQL is not installed: pass --store postgres://… or set DATABASE_URL. ' +
+      `For a temporary server, ${HOW_TO_INSTALL}`,
     { cause },
   )
 }
@@ -244,7 +239,7 @@ function connectedTooEarlyError(cause: unknown): CliError {
     'DATABASE_MISSING',
     EXIT.unreachable,
     'the race file connects while it is loaded, but no database is running yet: ' +
-      `pass --store ${EMBEDDED} to start a temporary server first, or pass --store postgres://…`,
+      `pass --store ${TEMPORARY} to start a temporary server first, or pass --store postgres://…`,
     { cause },
   )
 }

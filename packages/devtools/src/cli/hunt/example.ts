@@ -34,7 +34,7 @@ async function runExample(hunt: Command, invocation: Invocation): ReturnType<Com
   const report = await hunt.run({
     io,
     positionals: ['node', '--test', `--test-reporter=./${FOLDER}/failures.mjs`, join(FOLDER, 'app.test.mjs')],
-    values: { out: join(FOLDER, 'races'), ...values, html, store: 'embedded-postgres' },
+    values: { out: join(FOLDER, 'races'), ...values, html, store: 'temporary' },
   })
   io.err(`holdfast: the report is in ${html}\n`)
   const opener = process.platform === 'darwin' ? 'open' : 'xdg-open'

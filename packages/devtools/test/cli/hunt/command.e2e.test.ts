@@ -184,7 +184,7 @@ it('exits with 2 and says why if no request was recorded or the database cannot 
   await other.connect()
   expect(await run('hunt --junit hunt.xml -- node inject.cjs').finally(() => other.end())).toMatchObject({
     code: 2,
-    err: expect.stringMatching(/cannot clone .*close its other sessions.*embedded-postgres/),
+    err: expect.stringMatching(/cannot clone .*close its other sessions.*--store temporary/),
   })
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('errors="1"')
 })

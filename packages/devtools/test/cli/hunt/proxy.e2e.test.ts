@@ -109,5 +109,5 @@ it('searches a table that a request has created on the temporary server', async 
     },
     client: `await send('POST /install'); await send('POST /withdraw')`,
   })
-  expect(await run('hunt --no-remedies --store embedded-postgres -- node app.mjs')).toMatchObject(FOUND)
+  expect(await run('hunt --no-remedies --store temporary -- node app.mjs')).toMatchObject(FOUND)
 })

@@ -115,7 +115,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer', () => {
   })
 
   // PostgreSQL 13 lacks the setting.
-  if (process.env.HOLDFAST_TEST_POSTGRES_VERSION?.startsWith('13.')) return
+  if (process.env.HOLDFAST_TEST_POSTGRES_VERSION === '13') return
 
   describe("with the guide's settings for the role", () => {
     it('ends the abandoned sessions behind a lock, but not one that waits for the standby', async (test) => {
