@@ -47,13 +47,17 @@ export function describeDetails({ warnings = [], skipped }: ActionReport): strin
  */
 export function changeCommand(
   invocation: Invocation,
-  request: ActionRequest,
+  request: ActionRequest | ((admin: Admin) => Promise<ActionRequest>),
   done: string,
   noun: string,
   namesOf?: (admin: Admin, ids: readonly string[]) => Promise<string[]>,
 ): Promise<Report> {
   return withAdmin(invocation, async (admin) => {
-    const report = await runAs(invocation, admin, request)
+    const report = await runAs(
+      invocation,
+      admin,
+      typeof request === 'function' ? await request(admin) : request,
+    )
     const { ids, skipped, warnings } = report
     const isMissed = skipped.length > 0 || (ids.length === 0 && invocation.positionals.length > 0)
     const names = (await namesOf?.(admin, ids)) ?? []

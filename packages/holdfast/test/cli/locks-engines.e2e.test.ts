@@ -48,7 +48,7 @@ function describeEngine(url: string, prefix: string, connect: () => Service): vo
       const listed = await run('list')
       expect(listed.err).toBe('')
       expect(listed.out).toMatch(
-        /^name +mode +holder +token +age +left +waiters\ninvoice:42 +exclusive +host:1:\S+\/1 +\d+ .* 1\n$/,
+        /^name +mode +waiters +token +age +left +holder\ninvoice:42 +exclusive +1 +\d+ .* host:1:\S+\/1\n$/,
       )
       const shown = JSON.parse((await run('show', 'invoice:42', '--json')).out)
       expect(shown).toMatchObject({

@@ -1,9 +1,10 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
 import { NOUNS } from '../../admin/model/kinds.ts'
-import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/model.ts'
+import type { ActionReport, ActionRequest, Admin, ConsumerFilter, WorkerView } from '../../admin/model.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
+import { inboxSource, parseConsumerScope } from '../../messaging/consumer-id.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
@@ -101,16 +102,35 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     ],
     run(invocation) {
       const name = invocation.positionals[0] as string
-      const filter = /^(?:inbox|work)\//.test(name) ? { ids: [name] } : { name }
+      const isId = /^(?:inbox|work)\//.test(name)
       return changeCommand(
         invocation,
-        { action: `workers.${verb}`, filter },
+        async (admin) => ({
+          action: `workers.${verb}`,
+          filter: isId ? { ids: [await storedId(admin, name)] } : { name },
+        }),
         `${verb}d`,
         'kind',
         namesOfKinds,
       )
     },
   }
+}
+
+/** Returns a consumer's id without its percent-encoding, unless it could then be mistaken for another one. */
+function printedId({ id }: WorkerView, all: readonly WorkerView[]): string {
+  const decode = (scope: string) => {
+    const consumer = parseConsumerScope(scope)
+    return consumer === undefined ? scope : `${inboxSource(consumer.group)}/${consumer.topic}`
+  }
+  const plain = decode(id)
+  return all.some((other) => other.id !== id && [other.id, decode(other.id)].includes(plain)) ? id : plain
+}
+
+/** Reverses `printedId`, and returns any other text as it is. */
+async function storedId(admin: Admin, printed: string): Promise<string> {
+  const all = (await admin.workers()) ?? []
+  return all.find((one) => printedId(one, all) === printed)?.id ?? printed
 }
 
 async function namesOfKinds(admin: Admin, ids: readonly string[]): Promise<string[]> {
@@ -235,7 +255,7 @@ function scheduling(verb: 'run' | 'pause' | 'resume' | 'retire', summary: string
 function listing<Row>(
   about: Pick<Command, 'name' | 'summary'> & Partial<Pick<Command, 'options'>>,
   read: (admin: Admin, invocation: Invocation) => Promise<readonly Row[] | null | undefined>,
-  columns: Readonly<Record<string, (row: Row) => string | number>>,
+  columns: Readonly<Record<string, (row: Row, all: readonly Row[]) => string | number>>,
 ): Command {
   return {
     ...about,
@@ -244,7 +264,7 @@ function listing<Row>(
     run: (invocation) =>
       withAdmin(invocation, async (admin): Promise<Report> => {
         const items = (await read(admin, invocation)) ?? []
-        const rows = items.map((item) => Object.values(columns).map((cell) => String(cell(item))))
+        const rows = items.map((item) => Object.values(columns).map((cell) => String(cell(item, items))))
         return {
           exitCode: EXIT.ok,
           text: rows.length === 0 ? ['none'] : alignColumns([Object.keys(columns), ...rows]),
@@ -269,8 +289,9 @@ const SCHEDULE_PAGE = {
 
 async function idOfKind(admin: Admin, name: string | undefined): Promise<string | undefined> {
   if (name === undefined) return undefined
+  const id = await storedId(admin, name)
   const [kind, ...others] = ((await admin.workers()) ?? []).filter(
-    (one) => one.name === name || one.id === name,
+    (one) => one.name === name || one.id === id,
   )
   if (kind === undefined) throw new HoldfastError('NAME_UNKNOWN', { kind: 'kind of work', name })
   if (others.length > 0)
@@ -286,8 +307,10 @@ export const workCommands: readonly Command[] = [
     { name: 'workers list', summary: 'list the consumers and each kind of work' },
     (admin) => admin.workers(),
     {
-      id: ({ id, type, name, formerNames }) =>
-        type !== 'consumer' ? name : formerNames.length === 0 ? id : `${id} (now ${name})`,
+      id(worker, all) {
+        if (worker.type !== 'consumer') return worker.name
+        return printedId(worker, all) + (worker.formerNames.length === 0 ? '' : ` (now ${worker.name})`)
+      },
       type: ({ type }) => type,
       processes: ({ processes }) => processes,
       state: ({ pausedBy, processes }) =>
