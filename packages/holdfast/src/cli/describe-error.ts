@@ -62,10 +62,12 @@ function driverMessage({ code: ours, message: said, cause }: Error & { readonly 
 }
 
 /** Returns advice to append to the error message, or an empty string. */
-function remedy({ code, message }: Error & { readonly code: string }): string {
-  if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
+function remedy(error: Error & { readonly code: string }): string {
+  const { code } = error
+  const failed = isHoldfastError(error, 'STORE_UNAVAILABLE') ? error.details.failed : undefined
+  if (code === 'LOCK_ENGINE_UNAVAILABLE' || failed === 'connection')
     return ': check the connection string and that the server is running'
-  if (message.includes('could not open the file')) return ': check the path and the permissions of its folder'
+  if (failed === 'file') return ': check the path and the permissions of its folder'
   if (code === 'WORK_NOT_FOUND')
     return '; if another service runs it, "holdfast find ID" shows its steps in this database'
   if (code === 'STORE_BUSY') return ': run it again, and look for a process that holds a transaction open'

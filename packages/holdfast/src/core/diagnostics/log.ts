@@ -4,6 +4,10 @@ import { isError, toInspectable } from '../errors/thrown.ts'
 import { printable, printableLine } from '../text/printable.ts'
 import { usersFrames } from './users-frames.ts'
 
+/**
+ * Two fields are special. `error` is the failure. `isRetried` says that Holdfast will retry the failed work by
+ * itself, so the entry does not advise a retry. It is not logged.
+ */
 export type LogFields = Readonly<Record<string, unknown>>
 
 /** The logging interface that Holdfast uses internally. `toLog` adapts an application's logger to it. */
@@ -89,12 +93,8 @@ function writer(logger: Logger, level: LogLevel): Log[LogLevel] {
       // The logger of NestJS has `log` instead of `info`.
       const method = methods[level] ?? (level === 'info' ? methods.log : undefined)
       return takesFieldsFirst(methods)
-        ? method?.call(logger, toFields(message, fields), message)
-        : method?.call(
-            logger,
-            isNest(methods) ? toSummary(message, fields) : message,
-            toFields(message, fields),
-          )
+        ? method?.call(logger, toFields(fields), message)
+        : method?.call(logger, isNest(methods) ? toSummary(message, fields) : message, toFields(fields))
     })
 }
 
@@ -117,17 +117,9 @@ function isNest(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.verbose === 'function' && methods.info === undefined
 }
 
-/**
- * True if a log message says that Holdfast will retry the failed work by itself. By convention, all such
- * messages say so.
- */
-function announcesRetry(message: string): boolean {
-  return message.includes('; retrying')
-}
-
-function toFields(message: string, { error, ...fields }: LogFields): Record<string, unknown> {
+function toFields({ error, isRetried, ...fields }: LogFields): Record<string, unknown> {
   const safe = toJsonValue(fields, 0) as Record<string, unknown>
-  return error === undefined ? safe : { ...safe, err: thrownToJson(error, 0, announcesRetry(message)) }
+  return error === undefined ? safe : { ...safe, err: thrownToJson(error, 0, isRetried === true) }
 }
 
 const DEPTH_MAX = 5
@@ -170,14 +162,14 @@ function errorFields(thrown: Error, depth: number, isRetried: boolean): object {
 }
 
 /** Formats a console line with the error's stack trace, and escapes control characters. */
-function toLine(message: string, { error, ...fields }: LogFields = {}): string {
+function toLine(message: string, { error, isRetried, ...fields }: LogFields = {}): string {
   const text = `holdfast: ${withDetails(message, fields)}`
   if (error === undefined) return text
-  return `${text}: ${printable(textOf(error, announcesRetry(message))).replaceAll('\n', '\n  ')}`
+  return `${text}: ${printable(textOf(error, isRetried === true)).replaceAll('\n', '\n  ')}`
 }
 
 /** Formats one line with the fields and the cause, but without a stack trace. */
-function toSummary(message: string, { error, ...fields }: LogFields): string {
+function toSummary(message: string, { error, isRetried: _, ...fields }: LogFields): string {
   const text = withDetails(message, fields)
   return error === undefined ? text : `${text}: ${printableLine(errorText(error, 'causes'))}`
 }

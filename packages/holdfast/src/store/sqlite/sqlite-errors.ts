@@ -25,9 +25,13 @@ const busyError: ErrorFactory = (cause) =>
   new HoldfastError('STORE_BUSY', { heldBy: 'another process' }, { cause })
 
 const unavailable =
-  (what: string): ErrorFactory =>
+  (what: string, failed?: 'file'): ErrorFactory =>
   (cause) =>
-    new HoldfastError('STORE_UNAVAILABLE', { reason: `SQLite ${what}` }, { outcome: 'not-applied', cause })
+    new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: `SQLite ${what}`, ...(failed && { failed }) },
+      { outcome: 'not-applied', cause },
+    )
 
 /**
  * Maps extended result codes to Holdfast errors. The primary code (the low byte) is the fallback.
@@ -46,7 +50,7 @@ const TABLE: Readonly<Record<number, ErrorFactory>> = {
   10: unavailable('reported an I/O error'),
   11: unavailable('reported that the file is corrupt'),
   13: unavailable('reported that the disk is full'),
-  14: unavailable('could not open the file'),
+  14: unavailable('could not open the file', 'file'),
   26: unavailable('reported that the file is not a database'),
   275: constraint('check'), // SQLITE_CONSTRAINT_CHECK
   787: constraint('foreign-key'), // SQLITE_CONSTRAINT_FOREIGNKEY

@@ -14,10 +14,12 @@ interface Failure {
   readonly row: CallRow
   readonly phase: AttemptPhase
   readonly error: unknown
+  readonly isRetried?: boolean
 }
 
 /** Logs an attempt that will be retried. `counts` says whether it counts towards `maxAttempts`. */
-export function logRetry(run: WorkRun, failure: Failure, counts: boolean): void {
+export function logRetry(run: WorkRun, attempt: Failure, counts: boolean): void {
+  const failure = { ...attempt, isRetried: true }
   const isForward = failure.row.stage === STAGE.begun
   if (run.isJob) log(run, isForward ? 'job failed; retrying' : 'onFailure of a job failed; retrying', failure)
   else if (!isForward) log(run, 'could not compensate or confirm a step; retrying', failure)
@@ -44,6 +46,7 @@ function log(run: WorkRun, message: string, failure: Failure): void {
   run.env.log[isRepeat ? 'debug' : 'warn'](message, fieldsOf(run, failure))
 }
 
-function fieldsOf(run: WorkRun, { row, phase, error }: Failure) {
-  return { ...run.logFields, ...(!run.isJob && { step: row.step, phase }), attempt: row.attempts + 1, error }
+function fieldsOf(run: WorkRun, { row, phase, error, isRetried }: Failure) {
+  const step = !run.isJob && { step: row.step, phase }
+  return { ...run.logFields, ...step, attempt: row.attempts + 1, error, isRetried }
 }

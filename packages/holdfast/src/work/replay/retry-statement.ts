@@ -17,7 +17,11 @@ export async function retryStatement<T>(
       const value = await work()
       if (!run.over) return value
     } catch (error) {
-      log.warn(`could not ${description}; retrying`, { [run.env.definition.kind]: run.id, error })
+      log.warn(`could not ${description}; retrying`, {
+        [run.env.definition.kind]: run.id,
+        error,
+        isRetried: true,
+      })
       await store.clock.sleep(backoffMs(failures, { initialDelayMs: 20, maxDelayMs: 1_000 }, store.clock))
     }
   }

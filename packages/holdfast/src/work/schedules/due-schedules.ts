@@ -109,7 +109,11 @@ async function advanceAll(
     try {
       advances.push(await advance(store, definition, row, starts.get(row.name) as StoredStart))
     } catch (error) {
-      log.warn('could not start the run of a schedule; retrying', { schedule: row.name, error })
+      log.warn('could not start the run of a schedule; retrying', {
+        schedule: row.name,
+        error,
+        isRetried: true,
+      })
       advances.push({ row, nextAtMs: row.nowMs + REFUSED_MS })
     }
   }

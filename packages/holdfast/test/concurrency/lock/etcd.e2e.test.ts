@@ -75,6 +75,15 @@ describeWith(await etcdServer(), 'etcd', (url) => {
     expect((await waiter.acquire('a', PATIENT)).token).toBeGreaterThan(held.token)
   })
 
+  it('does not mistake a missing user for a missing lease', async () => {
+    const { held, client, engine } = await contend()
+    expect(await engine.release({ name: 'a', holder: 'nobody' })).toBe(false)
+    vi.spyOn(client.leaseClient, 'leaseRevoke').mockRejectedValue(
+      new Error('etcdserver: user name not found'),
+    )
+    await expect(engine.release(held)).rejects.toThrow('user name not found')
+  })
+
   it('show and list report the remaining time of each lease, rounded up to whole seconds', async () => {
     const client = new Etcd3({ hosts: url })
     const locks = locksOn(etcdLocks(client, { prefix: `left/${randomUUID()}/` }))

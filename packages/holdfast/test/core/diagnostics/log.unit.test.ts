@@ -140,8 +140,9 @@ it('a logged error advises retrying only if Holdfast is not already retrying', (
   const error = new Error('could not refund', {
     cause: new HoldfastError('STORE_UNAVAILABLE', { reason: 'it is down' }),
   })
-  for (const message of ['a step failed', 'a step failed; retrying'])
-    toLog({ warn, error() {} }).warn(message, { error })
+  for (const isRetried of [false, true])
+    toLog({ warn, error() {} }).warn('a step failed', { error, isRetried })
+  expect(Object.keys(warn.mock.calls[1]?.[1])).toEqual(['err'])
   expect(warn.mock.calls.map(([, { err }]) => err.cause.remedy)).toEqual([
     expect.stringContaining('retry'),
     undefined,

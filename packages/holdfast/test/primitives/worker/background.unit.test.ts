@@ -60,7 +60,7 @@ describe('a background task, such as a relay', () => {
     expect(warnings[0]).toEqual([
       'warn',
       'could not run the relay; retrying',
-      { outbox: 'a', failures: 1, error: UNAVAILABLE },
+      { outbox: 'a', failures: 1, error: UNAVAILABLE, isRetried: true },
     ])
     isAvailable = true
     await clock.pass(6_000)
@@ -124,7 +124,7 @@ describe('a background task, such as a relay', () => {
       [
         'warn',
         'could not read a partition; retrying',
-        { outbox: 'a', partition: 0, failures: 1, error: UNAVAILABLE },
+        { outbox: 'a', partition: 0, failures: 1, error: UNAVAILABLE, isRetried: true },
       ],
     ])
     partitions[2]?.succeeded()

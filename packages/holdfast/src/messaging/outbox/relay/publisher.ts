@@ -148,7 +148,11 @@ export class RelayPublisher {
       const nowMs = life.clock.monotonic()
       if (nowMs < this.#nextWarningAtMs) continue
       this.#nextWarningAtMs = nowMs + LOG_AGAIN_MS
-      life.log.warn('the broker rejected a message; retrying', { ...fields, refusals: counts.retries })
+      life.log.warn('the broker rejected a message; retrying', {
+        ...fields,
+        refusals: counts.retries,
+        isRetried: true,
+      })
     }
     this.#context.requestDueCheck()
   }
