@@ -3,7 +3,7 @@ export interface Block {
   /** The text after the opening fence: the language, then optional instructions for the test. */
   readonly info: string
   readonly text: string
-  /** The last .ts, .tsx, .mjs or .py file name that the page mentions in backticks before this block. */
+  /** The last .ts, .tsx, .mts, .mjs or .py file name that the page mentions in backticks before this block. */
   readonly file: string | undefined
 }
 
@@ -18,7 +18,7 @@ export function readBlocks(markdown: string): Block[] {
       blocks.push({ info: open.info, text: open.lines.join('\n'), file })
       open = undefined
     } else if (open !== undefined) open.lines.push(line)
-    else file = [...line.matchAll(/`([\w./-]+\.(?:tsx?|mjs|py))`/g)].at(-1)?.[1] ?? file
+    else file = [...line.matchAll(/`([\w./-]+\.(?:tsx?|mts|mjs|py))`/g)].at(-1)?.[1] ?? file
   }
   return blocks
 }

@@ -26,6 +26,7 @@ const KITCHEN = `import { holdfast } from 'holdfast'
 import { z } from 'zod'
 const hf = holdfast('sqlite:shop.db')
 const orders = hf.topic('orders', { events: { placed: z.string() }, key: (id) => id })
+await hf.transaction((tx) => orders.publish(tx, 'placed', 'curry'))
 await hf.worker([orders.consumer('kitchen', { placed: (_, id) => console.log('cooking', id) })]).drain()
 await hf.close()`
 
@@ -52,7 +53,22 @@ it('follows the README from the installation to a start without development pack
     'sh pack': ({ text }) =>
       (env.HOLDFAST = run(`${text}\necho "$HOLDFAST"`, root).trim().split('\n').at(-1)),
     sh: ({ text }) => run(text, folder.path),
-    'sh outbox': ({ text }) => expect(run(text, folder.path).match(/cooking soup/g)).toHaveLength(1),
+    // The lines on the first screen are an excerpt of the program, which `npm run check` compiles.
+    'ts fragment': ({ text }) =>
+      expect(blocks.find(({ info }) => info === 'ts')?.text).toContain(text.replace(/^/gm, '  ')),
+    'sh orders': ({ text }) => {
+      const effects = () =>
+        run(text, folder.path)
+          .match(/^(cooking|charged|courier|refunded).*/gm)
+          ?.sort()
+      expect(effects()).toEqual(['charged 650', 'cooking soup', 'courier booked'])
+      edit(
+        folder.file('orders.mts'),
+        /console.log\('courier booked'\)/,
+        "Promise.reject(new Error('none')), { retry: { maxAttempts: 1 } }",
+      )
+      expect(effects()).toEqual(['charged 650', 'cooking soup', 'refunded'])
+    },
     'sh services': ({ text }) => {
       const runServices = (status = 0) => run(`trap 'kill $!; wait' EXIT\n${text}`, folder.path, status)
       const ledger = () => column(folder.file('payments.db'), 'select cents from ledger')
@@ -82,10 +98,7 @@ it('follows the README from the installation to a start without development pack
       run(repeat, folder.path)
     },
     js: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
-    python: ({ text }) => {
-      writeFileSync(folder.file('pay.py'), text)
-      run('.venv/bin/python pay.py', folder.path)
-    },
+    ts: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
     'sh serves': ({ text }) => visit(text, folder.path),
   }
   for (const block of blocks) {
