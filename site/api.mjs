@@ -1,4 +1,4 @@
-/** Generates the API reference from the doc comments of the build, with one page per entry point. */
+/** Generates the API reference from the doc comments of the build, with one page for each export. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Application, Comment, Context, Converter, ReflectionKind } from 'typedoc'
@@ -14,7 +14,7 @@ const ENTRIES = Object.entries(paths)
     file: join(root, source.replace('/src/', '/dist/').replace(/\.ts$/, '.d.ts')),
   }))
 
-/** These come first on their page. */
+/** These come first on the page of their entry point, and are in the sidebar. */
 const FIRST = [
   'holdfast',
   'Holdfast',
@@ -29,7 +29,7 @@ const FIRST = [
 ]
 const rankOf = ({ name }) => (FIRST.includes(name) ? FIRST.indexOf(name) : FIRST.length)
 
-/** Writes the pages to `folder`. Returns the entry points, the address of each name, and the gaps in the comments. */
+/** Writes the pages to `folder`. Returns the links for the sidebar, the address of each name, and the gaps in the comments. */
 export async function writeApi(folder) {
   const app = await Application.bootstrapWithPlugins({
     entryPoints: ENTRIES.map(({ file }) => file),
@@ -37,7 +37,8 @@ export async function writeApi(folder) {
     plugin: [import.meta.resolve('typedoc-plugin-markdown')],
     outputs: [{ name: 'markdown', path: folder }],
     name: 'API reference',
-    router: 'module',
+    router: 'member',
+    indexFormat: 'table',
     entryFileName: 'index.md',
     readme: 'none',
     logLevel: 'Error',
@@ -62,10 +63,6 @@ export async function writeApi(folder) {
   includeOptions(app)
   app.renderer.on(MarkdownPageEvent.END, (page) => {
     page.contents = shorten(page.contents)
-    // TypeDoc numbers the anchor of `ShardsWorker`, which it takes for that of `Shards.worker`.
-    page.contents = page.contents.replaceAll('#shardsworker-1', '#shardsworker')
-    // It also miscounts the anchors of the function `databaseBroker` and of its type, which differ only in case.
-    page.contents = page.contents.replaceAll('#databasebroker-3', '#databasebroker-1')
   })
   const project = await app.convert()
   if (project === undefined) throw new Error('TypeDoc could not read the build')
@@ -76,6 +73,7 @@ export async function writeApi(folder) {
   for (const group of project.children.flatMap((module) => module.groups ?? []))
     group.children.sort((a, b) => rankOf(a) - rankOf(b))
   let addresses
+  let groups
   app.renderer.on('endRender', () => {
     const named = project.children.flatMap((module) => module.children ?? [])
     addresses = named.map((one) => ({
@@ -83,9 +81,23 @@ export async function writeApi(folder) {
       name: one.name,
       url: app.renderer.router.getFullUrl(one),
     }))
+    groups = sidebarOf(project, (one) => `/api/${app.renderer.router.getFullUrl(one)}`)
   })
   await app.generateOutputs(project)
-  return { entries: ENTRIES.map(({ entry }) => entry), addresses, gaps: gapsOf(project) }
+  return { groups, addresses, gaps: gapsOf(project) }
+}
+
+/** Lists the methods of `hf` first, because most readers look for one of them. */
+function sidebarOf(project, linkOf) {
+  const named = project.children.flatMap((module) => module.children ?? [])
+  const find = (name) => named.find((one) => one.name === name && !one.kindOf(ReflectionKind.Reference))
+  const item = (one, prefix = '') => ({ text: prefix + one.name, link: linkOf(one) })
+  const methods = find('Holdfast').children.filter((one) => one.kindOf(ReflectionKind.Method))
+  return [
+    { text: 'The object hf', items: methods.map((one) => item(one, 'hf.')) },
+    { text: 'Main types', items: FIRST.slice(1).map((name) => item(find(name))) },
+    { text: 'Entry points', items: project.children.map((module) => item(module)) },
+  ]
 }
 
 /** Shows the fields of every type of options, even if it is inferred from a schema. */

@@ -11,18 +11,17 @@ const site = join(root, 'site')
 const folder = join(site, '.cache/pages')
 rmSync(folder, { recursive: true, force: true })
 
-const { entries, addresses, gaps } = await writeApi(join(folder, 'api'))
+const { groups, addresses, gaps } = await writeApi(join(folder, 'api'))
 for (const gap of gaps) console.error(gap)
 for (const source of PAGES.keys()) writePage(folder, source, addresses)
 write(join(folder, 'api/commands.md'), commandsPage())
 rmSync(join(folder, 'api/index.md'))
 
-const linkOf = (entry) => ({ text: entry, link: `/api/${entry === 'holdfast' ? 'holdfast/' : entry}` })
 const overview = [
-  { text: 'Entry points', link: '/reference/entry-points' },
+  { text: 'What to import', link: '/reference/entry-points' },
   { text: 'All commands', link: '/api/commands' },
 ]
-const api = [{ items: overview }, { text: 'API reference', items: entries.map(linkOf) }]
+const api = [{ items: overview }, ...groups]
 write(join(site, '.cache/sidebar.json'), JSON.stringify({ '/api/': api, '/': sidebar() }))
 
 if (process.argv[2] === 'build') {

@@ -63,7 +63,7 @@ function linkValues(markdown, addresses) {
       if (api === undefined) throw new Error(`the API reference has no ${value} in ${entry}`)
       return `[${code}](/api/${api.url})`
     })
-    return `| [\`${entry}\`](/api/${entry === 'holdfast' ? 'holdfast/index' : entry}.md) |${purpose}| ${links} |`
+    return `| [\`${entry}\`](/api/${entry}/index.md) |${purpose}| ${links} |`
   })
 }
 

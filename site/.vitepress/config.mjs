@@ -26,7 +26,13 @@ export default defineConfig({
   cacheDir: '.cache/vite',
   metaChunk: true,
   head: [['link', { rel: 'icon', href: 'data:,' }]],
-  markdown: { anchor: { slugify }, attrs: { disable: true }, config: extend },
+  markdown: {
+    anchor: { slugify },
+    attrs: { disable: true },
+    config: extend,
+    // The comments and keywords of the default themes have less than the contrast of 4.5 that WCAG AA requires.
+    theme: { light: 'github-light-high-contrast', dark: 'github-dark-default' },
+  },
   vite: { build: { chunkSizeWarningLimit: 2_000 } },
   themeConfig: {
     nav: [
