@@ -31,7 +31,8 @@ export function terminalText(
 
 /**
  * Wraps a line between words. In a table row, continuation lines are aligned with the last column. Otherwise
- * they are indented. A word that is too long, such as a URL, is not split, so that it can be copied.
+ * they are indented. A word that is too long, such as a URL, is not split, so that it can be copied. It is
+ * indented less if that makes it fit.
  */
 function wrapLine(line: string, columns: number): string {
   if (line.length * 2 <= columns || stringWidth(line) <= columns) return line
@@ -41,7 +42,8 @@ function wrapLine(line: string, columns: number): string {
   let width = 0
   for (const [word] of line.matchAll(/ *\S+/g)) {
     const fits = width === 0 || width + stringWidth(word) <= columns
-    const added = fits ? word : indent + word.trimStart()
+    const room = columns - stringWidth(word.trimStart())
+    const added = fits ? word : (room < 2 ? indent : indent.slice(0, room)) + word.trimStart()
     lines.push(fits ? lines.pop() + added : added)
     width = (fits ? width : 0) + stringWidth(added)
   }

@@ -48,3 +48,10 @@ it('escapes control characters in JSON without changing its value', () => {
   expect(toJson(value)).toMatch(/^[\u0020-\u007e]*\n$/)
   expect(JSON.parse(toJson(value))).toEqual(value)
 })
+
+it('indents a long cell less, if it then fits the terminal', () => {
+  const holder = 'x'.repeat(34)
+  expect(terminalText([`invoice:42  5 min  ${holder}`], { colour: false, columns: 40 })).toBe(
+    `invoice:42  5 min\n      ${holder}\n`,
+  )
+})
