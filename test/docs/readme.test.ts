@@ -1,6 +1,6 @@
 /**
  * Follows README.md from top to bottom in one empty folder, with its commands exactly as written. It skips only the
- * two commands for a checkout, which CI runs itself.
+ * two commands for a checkout, which CI runs itself. It then runs the program from which the first screen quotes.
  * The word after a block's language says how to treat the block. Only the port is replaced, by a free one.
  */
 import { spawn, spawnSync } from 'node:child_process'
@@ -15,7 +15,9 @@ import { until } from '#support/wait'
 import { type Block, readBlocks } from './blocks.ts'
 
 const [port] = await freePorts(1)
-const blocks = readBlocks(readFileSync(join(root, 'README.md'), 'utf8').replaceAll('4000', String(port)))
+const blocks = ['README.md', 'docs/tutorial/order-event-saga.md'].flatMap((page) =>
+  readBlocks(readFileSync(join(root, page), 'utf8').replaceAll('4000', String(port))),
+)
 
 const RACING_WITHDRAWAL =
   /const \{ rows \} = await pool.query\('select balance.*\n.*rows\[0\].balance - amount.*/
