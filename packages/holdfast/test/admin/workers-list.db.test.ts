@@ -2,7 +2,7 @@ import { holdfast as open } from 'holdfast'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '#support/files'
-import { holdfast } from './run.ts'
+import { holdfast } from '../cli/run.ts'
 
 it('lists consumers without percent-encoding, under ids that each select one consumer', async () => {
   const folder = tempFolder('workers')
