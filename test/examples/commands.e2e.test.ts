@@ -46,7 +46,9 @@ it('bank: runs on PostgreSQL, where BEGIN and COMMIT alone lose deposits', async
   const line = 'bank --deposits 96 --processes 1 --ways begin-commit,row-lock,version'
   const { code, stdout, stderr } = await runExample(line.split(' '))
   expect(code, stderr).toBe(0)
-  expect(stdout).toMatch(/^Started PostgreSQL \d.*\npostgres, .*between BEGIN and COMMIT [ \d]+unsafe\n.*The safe ways lost none/s)
+  expect(stdout).toMatch(
+    /^Started PostgreSQL \d.*\npostgres, .*between BEGIN and COMMIT [ \d]+unsafe\n.*The safe ways lost none/s,
+  )
   expectToReadNext(stdout, 'examples/bank/ways.ts')
 })
 
