@@ -1,6 +1,6 @@
 /**
  * Follows README.md from top to bottom in one empty folder, with its commands exactly as written. It skips only the
- * two commands for a checkout, which CI runs itself.
+ * two commands for a checkout, which CI runs itself. It then runs the program from which the first screen quotes.
  * The word after a block's language says how to treat the block. Only the port is replaced, by a free one.
  */
 import { spawn, spawnSync } from 'node:child_process'
@@ -15,7 +15,9 @@ import { until } from '#support/wait'
 import { type Block, readBlocks } from './blocks.ts'
 
 const [port] = await freePorts(1)
-const blocks = readBlocks(readFileSync(join(root, 'README.md'), 'utf8').replaceAll('4000', String(port)))
+const blocks = ['README.md', 'docs/tutorial/order-event-saga.md'].flatMap((page) =>
+  readBlocks(readFileSync(join(root, page), 'utf8').replaceAll('4000', String(port))),
+)
 
 const RACING_WITHDRAWAL =
   /const \{ rows \} = await pool.query\('select balance.*\n.*rows\[0\].balance - amount.*/
@@ -26,6 +28,7 @@ const KITCHEN = `import { holdfast } from 'holdfast'
 import { z } from 'zod'
 const hf = holdfast('sqlite:shop.db')
 const orders = hf.topic('orders', { events: { placed: z.string() }, key: (id) => id })
+await hf.transaction((tx) => orders.publish(tx, 'placed', 'curry'))
 await hf.worker([orders.consumer('kitchen', { placed: (_, id) => console.log('cooking', id) })]).drain()
 await hf.close()`
 
@@ -52,7 +55,22 @@ it('follows the README from the installation to a start without development pack
     'sh pack': ({ text }) =>
       (env.HOLDFAST = run(`${text}\necho "$HOLDFAST"`, root).trim().split('\n').at(-1)),
     sh: ({ text }) => run(text, folder.path),
-    'sh outbox': ({ text }) => expect(run(text, folder.path).match(/cooking soup/g)).toHaveLength(1),
+    // The lines on the first screen are an excerpt of the program, which `npm run check` compiles.
+    'ts fragment': ({ text }) =>
+      expect(blocks.find(({ info }) => info === 'ts')?.text).toContain(text.replace(/^/gm, '  ')),
+    'sh orders': ({ text }) => {
+      const effects = () =>
+        run(text, folder.path)
+          .match(/^(cooking|charged|courier|refunded).*/gm)
+          ?.sort()
+      expect(effects()).toEqual(['charged 650', 'cooking soup', 'courier booked'])
+      edit(
+        folder.file('orders.mts'),
+        /console.log\('courier booked'\)/,
+        "Promise.reject(new Error('none')), { retry: { maxAttempts: 1 } }",
+      )
+      expect(effects()).toEqual(['charged 650', 'cooking soup', 'refunded'])
+    },
     'sh services': ({ text }) => {
       const runServices = (status = 0) => run(`trap 'kill $!; wait' EXIT\n${text}`, folder.path, status)
       const ledger = () => column(folder.file('payments.db'), 'select cents from ledger')
@@ -82,10 +100,7 @@ it('follows the README from the installation to a start without development pack
       run(repeat, folder.path)
     },
     js: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
-    python: ({ text }) => {
-      writeFileSync(folder.file('pay.py'), text)
-      run('.venv/bin/python pay.py', folder.path)
-    },
+    ts: ({ text, file = '' }) => writeFileSync(folder.file(file), text),
     'sh serves': ({ text }) => visit(text, folder.path),
   }
   for (const block of blocks) {
