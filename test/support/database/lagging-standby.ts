@@ -74,7 +74,8 @@ export class LaggingCluster implements AsyncDisposable {
     rmSync(folder, { recursive: true, force: true, maxRetries: 20 })
     renameSync(this.#spare.folder, folder)
     await server.start()
-    await this.query('select case when pg_is_in_recovery() then pg_promote() end')
+    // While the standby replays the rest of its log, it may cancel this statement because of a conflict.
+    await until(() => this.query('select case when pg_is_in_recovery() then pg_promote() end'))
   }
 
   /** Crashes the primary and starts it again, which loses nothing. */
