@@ -13,6 +13,7 @@ import { WORK } from '../../src/api/internals.ts'
 import { INTERNALS } from '../../src/core/validation/private-keys.ts'
 import { readWork, signalSaga } from '../../src/primitives/thrift/idl.ts'
 import type { ResolvedDefinition } from '../../src/work/definition/definition.ts'
+import { receiveWakeUps } from '../../src/work/rows/wake-runners.ts'
 import { clientOf, serve } from '../integrations/thrift-server/served.ts'
 
 const defineCheckout = <Tx>(hf: Holdfast<Tx>) => hf.saga('checkout', (s) => s.receive('paid'))
@@ -23,6 +24,8 @@ async function open() {
   const fresh = await freshHoldfast('postgres')
   const interrupting = new InterruptingPool(fresh.url)
   const hf = holdfast(interrupting.pool)
+  // Acts as the only worker, because a notification for other workers would be a round trip in the background.
+  receiveWakeUps(hf[INTERNALS].store, () => true, false)
   const checkout = defineCheckout(hf)
   await checkout.start(hf) // checks the schema, so that the calls of a test send only their own statements
   const column = async (text: string) => (await fresh.query(text)).flatMap(Object.values)

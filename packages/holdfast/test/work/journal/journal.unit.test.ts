@@ -27,6 +27,7 @@ function journalOn({ maxInFlight = 1, maxBatch = 100 } = {}) {
   let held = true
   const store = {
     dialect: postgresDialect,
+    schemaCheck: {},
     table: (name: string) => sql.ident(name),
     clock: { sleep: () => new Promise((resolve) => setImmediate(resolve)), random: () => 0.5 },
     autocommit: (statement: Sql) =>
