@@ -41,7 +41,7 @@ export const PREMISE = columns(
   'position stage attempts delivery_order claimed_at_ms signal_incarnation signal_number sent_at_ms server_run',
 )
 
-/** Returns the values for the columns in `PREMISE`. Those that the premise does not use are null. */
+/** Returns the values for the columns in `PREMISE`. A column that the premise does not use is null. */
 export function premiseValues(premise: Premise): SqlValue[] {
   const given: Partial<CallVersion & SignalPremise & Record<'claimedAtMs' | 'serverRun', number>> =
     premise === 'held' ? {} : premise
