@@ -51,7 +51,7 @@ it.concurrent.for(seedsOfRun([1, 2]))(
   },
 )
 
-/** Loses between 50 ms and more than a lease of commits. The outage itself is usually short, and sometimes outlasts the leases. */
+/** Loses between 50 ms and more than a lease of commits. The outage itself is usually short, and sometimes outlasts a short lease. */
 async function failOver(
   cluster: LaggingCluster,
   ledger: Ledger,
@@ -87,8 +87,8 @@ async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
     participantPort: isFull ? (await freePorts(1))[0] : undefined,
   }
   const started: Fixture<Effect>[] = []
-  function start(role: 'web' | 'worker'): Fixture<Effect> {
-    const args = [JSON.stringify({ ...deployment, seed: dice.seed() })]
+  function start(role: 'web' | 'worker', ...flags: string[]): Fixture<Effect> {
+    const args = [JSON.stringify({ ...deployment, seed: dice.seed() }), ...flags]
     started.push(startFixture(programOf(role), { args, isKilledByCaller: true }))
     return started.at(-1) as Fixture<Effect>
   }
@@ -98,11 +98,14 @@ async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
     ledger.externalEffects.push(...fixture.lines)
   }
   const web = start('web')
-  const workers = [start('worker'), start('worker'), start('worker')]
+  // The first worker often loses its lease in a failover. The others keep theirs, and with it what they remember.
+  const startWorker = (index: number) => (index === 0 ? start('worker', 'short lease') : start('worker'))
+  const workers = [0, 1, 2].map(startWorker)
   const python = isFull ? startPython(cluster.url, dice.seed()) : undefined
   const shop = {
     async replaceWorker() {
-      const [killed] = workers.splice(dice.below(workers.length), 1, start('worker'))
+      const index = dice.below(workers.length)
+      const [killed] = workers.splice(index, 1, startWorker(index))
       await kill(killed as Fixture<Effect>)
     },
     takeNoMoreOrders() {

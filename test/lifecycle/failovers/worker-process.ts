@@ -4,7 +4,7 @@ import { createLocks, type ExclusiveLock, fence } from 'holdfast/lock'
 import { LEASE_MS, noteOutside, openShop, write } from './application.ts'
 
 const { hf, work, dice } = openShop(JSON.parse(process.argv[2] as string))
-await hf.worker(work, { ttlMs: LEASE_MS }).start()
+await hf.worker(work, process.argv[3] === 'short lease' ? { ttlMs: LEASE_MS } : {}).start()
 noteOutside('', 'ready')
 
 async function writeFenced(lock: ExclusiveLock): Promise<void> {
