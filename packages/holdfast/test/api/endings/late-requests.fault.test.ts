@@ -117,7 +117,8 @@ describe('a worker that has lost a saga', () => {
         hasReadChild ||= chunk.includes('as pivots')
         return isHeld ? healed.promise : undefined
       })
-      await first.hf.worker([define(first.hf).order], { ttlMs: LONG_TTL_MS }).start()
+      // The worker can reach the saga before its relay has started, so its start may be held as well.
+      const started = first.hf.worker([define(first.hf).order], { ttlMs: LONG_TTL_MS }).start()
       await until(() => isHeld)
 
       await endLeases(hf)
@@ -128,6 +129,7 @@ describe('a worker that has lost a saga', () => {
       expect(await effects()).toEqual(['charge', 'refund', 'charge'])
 
       healed.resolve()
+      await started
       await first.hf.close()
       await worker.drain()
       expect(await effects()).toEqual(['charge', 'refund', 'charge'])
