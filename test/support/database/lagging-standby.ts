@@ -8,7 +8,14 @@ import { isListening } from '../ports.ts'
 import { debianPostgres, type PostgresServer, startPostgres } from '../postgres-server.ts'
 import { until } from '../wait.ts'
 
-const SETTINGS = { shared_buffers: '32MB', jit: 'off', wal_keep_size: '64MB' }
+const SETTINGS = {
+  shared_buffers: '32MB',
+  jit: 'off',
+  wal_keep_size: '64MB',
+  // Otherwise the replay can wait 30 s for the statement that promotes the standby, which in turn waits for the replay.
+  max_standby_archive_delay: '0',
+  max_standby_streaming_delay: '0',
+}
 
 /**
  * A primary that can fail over to an asynchronous standby, any number of times. Its connection string stays the
