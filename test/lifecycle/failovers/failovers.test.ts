@@ -33,7 +33,7 @@ it.concurrent.for(seedsOfRun([1, 2]))(
     const dice = diceOf(seed)
     const ledger = new Ledger(Date.now)
     await using shop = await startShop(cluster, ledger, dice)
-    for (let count = 0; count < failovers; count++) await failOver(cluster, ledger, dice, shop.replaceWorker)
+    for (let count = 0; count < failovers; count++) await failOver(cluster, ledger, dice, shop)
     shop.takeNoMoreOrders()
     await untilQuiet(cluster)
     await shop.stop()
@@ -52,12 +52,7 @@ it.concurrent.for(seedsOfRun([1, 2]))(
 )
 
 /** Loses between 50 ms and more than a lease of commits. The outage itself is usually short, and sometimes outlasts a short lease. */
-async function failOver(
-  cluster: LaggingCluster,
-  ledger: Ledger,
-  dice: Dice,
-  replaceWorker: () => Promise<void>,
-) {
+async function failOver(cluster: LaggingCluster, ledger: Ledger, dice: Dice, shop: RunningShop) {
   const isRestore = isFull && dice.chance(0.1)
   const killsWorker = isFull && dice.chance(0.25)
   const lagMs = 50 + dice.below(dice.pick([200, 1_000, 1_000, 2_000, 1.5 * LEASE_MS]))
@@ -66,8 +61,9 @@ async function failOver(
   await sleep(1_000 + dice.below(2_500))
   const lostFromMs = Date.now() - 500 // a standby is always a little behind
   await (isRestore ? cluster.backUp() : cluster.lag())
+  shop.announceLag()
   await sleep(lagMs)
-  await cluster.failOver(() => Promise.all([sleep(outageMs), killsWorker && replaceWorker()]))
+  await cluster.failOver(() => Promise.all([sleep(outageMs), killsWorker && shop.replaceWorker()]))
   ledger.externalEffects.push({
     subject: '',
     step: 'failover',
@@ -76,6 +72,8 @@ async function failOver(
     atMs: Date.now(),
   })
 }
+
+type RunningShop = Awaited<ReturnType<typeof startShop>>
 
 async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
   await cluster.query(APPLICATION_TABLES)
@@ -108,6 +106,7 @@ async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
       const [killed] = workers.splice(index, 1, startWorker(index))
       await kill(killed as Fixture<Effect>)
     },
+    announceLag: () => web.send('lagging'),
     takeNoMoreOrders() {
       web.send('close')
       if (python?.kill() === false)

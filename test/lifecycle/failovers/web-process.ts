@@ -1,6 +1,10 @@
-/** The web process of the failover test. It places, approves and cancels orders until it receives a line of input. */
-import { once } from 'node:events'
+/**
+ * The web process of the failover test. It places, approves and cancels orders until its input has the line "close".
+ * The line "lagging" tells it that the next failover will lose the commits that follow.
+ */
+import { EventEmitter, once } from 'node:events'
 import { createServer } from 'node:http'
+import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isHoldfastError } from 'holdfast'
 import { toNodeHandler } from 'holdfast/http'
@@ -13,6 +17,9 @@ const deployment: Deployment = JSON.parse(process.argv[2] as string)
 const { hf, ids, dice, pause, events, index, bill, keyed, checkout, participant } = openShop(deployment)
 const kinds = { bill, keyed, checkout }
 type Kind = keyof typeof kinds
+
+const input = new EventEmitter().setMaxListeners(0)
+createInterface(process.stdin).on('line', (line) => input.emit(JSON.parse(line)))
 
 /** Repeats a request until it succeeds, as a client does while the database is down. */
 async function patiently<T>(request: () => Promise<T>): Promise<T | undefined> {
@@ -33,6 +40,12 @@ const approve = (id: string) =>
   request('approve', id, async (tx) =>
     checkout.get(id).signal(tx, 'approved', await write(tx, id, 'approval')),
   )
+
+/** Approves early if the standby starts to lag. By chance alone, too few approvals would be lost without their saga. */
+async function approveLater(id: string): Promise<void> {
+  await Promise.race([sleep(dice.pick([0, 1, 1, 1]) * dice.below(4_000)), once(input, 'lagging')])
+  await approve(id)
+}
 
 async function cancel(id: string, kind: Kind): Promise<void> {
   await pause()
@@ -70,7 +83,7 @@ async function place(id: string): Promise<void> {
   const number = String(await patiently(() => ids.next()))
   await request('order', id, (tx) => write(tx, id, 'id', number).then(() => save(tx, order, kind, isFromSql)))
   if (kind === 'keyed') return
-  if (kind === 'checkout') void sleep(dice.pick([0, 1, 1, 1]) * dice.below(4_000)).then(() => approve(id))
+  if (kind === 'checkout') void approveLater(id)
   if (dice.chance(0.2)) void cancel(id, kind)
   if (isFromSql) return
   noteOutside(id, 'waits')
@@ -116,7 +129,7 @@ void repeat(approveMissing, 4_000)
 void repeat(lockChildren, 100)
 
 let isOpen = true
-process.stdin.once('data', () => {
+input.once('close', () => {
   isOpen = false
 })
 for (let number = 0; isOpen; number++) {
