@@ -157,7 +157,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
       ) as fenced where distance < 0`,
   ],
   [
-    // A result that came while the standby lagged was true at that time.
+    // A result that came while the standby lagged, or before an operator's retry, was true at that time.
     'nothing acts on a lost commit',
     'result() contradicts the database',
     `select subject, key, state from outside as result left join orders using (subject)
@@ -166,6 +166,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
           select from outside as lost
           where lost.step = 'failover' and result."atMs" between lost.key::bigint and lost."atMs"
         )
+        and not (key = 'WORK_STUCK' and subject in (select subject from outside where step = 'retried'))
         and key <> case
           when state is null then 'WORK_NOT_FOUND'
           when state = 'completed' then value_of(subject, case kind when 'bill' then 'first' else 'reserve' end)

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { holdfast } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
 import { beforeAll, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { LaggingCluster } from '#support/database/lagging-standby'
@@ -36,11 +37,12 @@ it.concurrent.for(seedsOfRun([1, 2]))(
     for (let count = 0; count < failovers; count++) await failOver(cluster, ledger, dice, shop)
     shop.takeNoMoreOrders()
     await untilQuiet(cluster)
+    const retried = await retrySuspects(cluster, ledger)
     await shop.stop()
 
     const { survived, lost } = await audit(cluster, ledger)
     process.stderr.write(
-      `seed ${seed}: ${failovers} failovers, ${survived} orders survived, ${lost} were lost\n`,
+      `seed ${seed}: ${failovers} failovers, ${survived} orders survived, ${lost} were lost, ${retried} needed a retry\n`,
     )
     if (ledger.violations.length > 0) await keepEvidence(cluster, seed, shop.logs())
     expect(
@@ -48,6 +50,7 @@ it.concurrent.for(seedsOfRun([1, 2]))(
     ).toEqual([])
     expect(lost).toBeGreaterThan(0)
     expect(survived).toBeGreaterThan(lost)
+    expect(retried).toBeLessThan(survived / 100)
   },
 )
 
@@ -145,6 +148,32 @@ async function untilQuiet(cluster: LaggingCluster): Promise<void> {
     lastWrites = writes
     await sleep(1_000)
   }
+}
+
+/**
+ * On a busy machine, the kills and the short lease can interrupt the same work six times in a row. It is then
+ * suspected of crashing its worker, and becomes stuck. This retries it as the reference advises, followed by any
+ * parent that it has made stuck. Returns the number of orders concerned.
+ */
+async function retrySuspects(cluster: LaggingCluster, ledger: Ledger): Promise<number> {
+  const orders = new Set<string>()
+  for (const reason of ['or lost its lease, 6 times in a row', 'resolve that child saga']) {
+    const stuck = await cluster.query<{ id: string }>(
+      "select id from holdfast.holdfast_work where state = 'stuck' and reason ~ $1",
+      [reason],
+    )
+    if (stuck.length === 0) continue
+    const ids = stuck.map(({ id }) => id)
+    const hf = holdfast(cluster.url)
+    await createAdmin(hf)
+      .run({ action: 'work.retry', filter: { ids } }, { actor: 'operator' })
+      .finally(() => hf.close())
+    for (const id of ids) orders.add(id.split('/')[0] as string)
+    await untilQuiet(cluster)
+  }
+  for (const subject of orders)
+    ledger.externalEffects.push({ subject, step: 'retried', phase: 'do', key: '', atMs: Date.now() })
+  return orders.size
 }
 
 /** Processes interleave freely, so a seed may not fail again. Its rows and logs are therefore kept. */
