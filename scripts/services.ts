@@ -41,6 +41,7 @@ if (more.length > 0 || (option !== undefined && option !== '--docker')) {
   }
   process.once('exit', stop)
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => process.exit(0))
+  process.stdout.write(`# Started ${postgres.description}\n`)
   print('POSTGRES', postgres)
   const starting = {
     REDIS: redisServer(),

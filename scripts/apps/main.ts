@@ -22,6 +22,7 @@ console.log(`Installing and compiling examples/apps/${app}`)
 await install(app, await pack(folder.path))
 
 const postgres = await startPostgres()
+console.log(`Started ${postgres.description}`)
 const rabbitmq = app === 'nestjs-prisma' ? await rabbitmqServer() : undefined
 if (rabbitmq && 'missing' in rabbitmq) console.log(`Using a queue in PostgreSQL: ${rabbitmq.missing}`)
 

@@ -11,6 +11,7 @@ export async function startExample(port = 0) {
   process.once('exit', () => folder.remove())
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => process.exit(0))
   const postgres = await startPostgres()
+  console.log(`Started ${postgres.description}`)
 
   // The example causes failures on purpose. Hundreds of log lines about them would hide the studio's URL.
   const log = { warn: console.warn, error: console.error }
