@@ -6,6 +6,9 @@
  * A store loses only its latest commits, so a commit that has survived proves that all earlier ones have too. Once a
  * write has verified the premises and stored a call's row, that row replaces them. A run therefore usually has a
  * single premise.
+ *
+ * A later run can repeat a lost call, which gives it the same row. Premises therefore only hold within one claim, and
+ * each write also checks the claim's time. See `WorkWrites`.
  */
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -18,8 +21,6 @@ export type Premise =
   | 'held'
   /** The run has written this version of a call's row. */
   | CallVersion
-  /** The run was loaded by the claim of this time. After a failover, a runner can get the same epoch twice. */
-  | { readonly claimedAtMs: number }
   /** The run has read this signal. Its time tells it apart from a later signal with the same number. */
   | SignalPremise
   /** The server has not restarted or failed over, so a participant's commit in the same database still exists. */
@@ -38,26 +39,17 @@ export function hasServerRun({ dialect, schemaCheck }: Store): boolean {
 }
 
 export const PREMISE = columns(
-  'position stage attempts delivery_order claimed_at_ms signal_incarnation signal_number sent_at_ms server_run',
+  'position stage attempts delivery_order signal_incarnation signal_number sent_at_ms server_run',
 )
 
 /** Returns the values for the columns in `PREMISE`. A column that the premise does not use is null. */
 export function premiseValues(premise: Premise): SqlValue[] {
-  const given: Partial<CallVersion & SignalPremise & Record<'claimedAtMs' | 'serverRun', number>> =
+  const given: Partial<CallVersion & SignalPremise & { serverRun: number }> =
     premise === 'held' ? {} : premise
-  const { position, stage, attempts, deliveryOrder, claimedAtMs, incarnation, number, sentAtMs, serverRun } =
-    given
-  return [
-    position,
-    stage,
-    attempts,
-    deliveryOrder,
-    claimedAtMs,
-    incarnation,
-    number,
-    sentAtMs,
-    serverRun,
-  ].map((value) => value ?? null)
+  const { position, stage, attempts, deliveryOrder, incarnation, number, sentAtMs, serverRun } = given
+  return [position, stage, attempts, deliveryOrder, incarnation, number, sentAtMs, serverRun].map(
+    (value) => value ?? null,
+  )
 }
 
 /** Returns the condition that the store still has the premise `p` of the item `s`. It needs at most one lookup. */
@@ -79,7 +71,6 @@ export function hasPremise({ table, dialect }: Store): Sql {
   return sql`case
     when p.position is not null then ${hasCall}
     when p.signal_number is not null then ${hasSignal}
-    when p.claimed_at_ms is not null then s.claimed_at_ms = p.claimed_at_ms
     when p.server_run is not null then ${dialect.serverRun} = p.server_run
     else true
   end`

@@ -59,7 +59,7 @@ export function inIndex(name: keyof typeof INDEXED): Sql {
  * - `waits`: the `Wait`s of a parked item, as JSON. `waits_for` is the type of wait that comes first in
  *   `WORK_WAITS`.
  * - `parked_at_ms`: when a runner parked the item, or null if it is not parked. `claimed_at_ms`: when a
- *   runner last loaded it.
+ *   runner last loaded it. Each write of that runner checks this time.
  * - `events`: 1 if an event has woken the parked item. A signal does not wake an item that has not `begun`.
  *   In a held item, it is 1 after a cancellation. See `cancelIfPossible`.
  * - `cancel`: 1 if the item must end, because it was cancelled or has timed out. It then bypasses its limits.

@@ -2,6 +2,7 @@
  * The database loses its latest commits while workers live on, and remember them. PostgreSQL fails over to a real
  * standby, and an SQLite file is restored.
  */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -52,6 +53,8 @@ async function open(kind: StoreKind) {
       else await cluster.attachStandby().then(() => cluster.lag())
     },
     failOver: () => goBack(),
+    /** Ends the delay of all work. */
+    makeDue: () => query(`update ${table('work')} set due_at_ms = 0`),
     effects: async () => (await query('select what from effect order by what')).map(({ what }) => what),
     /** Resolves when a worker has passed every signal to its saga. */
     signalsRead: () =>
@@ -167,21 +170,20 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
     it.for(['keeps', 'loses'])(
       'with debounce does not use a lost input, if the worker %s its lease',
       async (lease) => {
-        const { hf, lag, failOver, query, table } = await open(kind)
+        const { hf, lag, failOver, makeDue } = await open(kind)
         const indexing = gate()
         const index = hf.job('index', (text: string) => indexing.pass().then(() => text), {
           debounce: { periodMs: 3_600_000 },
         })
-        const endPeriod = () => query(`update ${table('work')} set due_at_ms = 0`)
         await hf.worker([index], WORKER).start()
         const job = await index.start(hf, 'kept')
         await lag()
         await until(() => index.start(hf, 'lost'))
-        await endPeriod()
+        await makeDue()
         await indexing.reached
         await failOver()
         if (lease === 'loses') await until(() => endLeases(hf).then(() => true))
-        await endPeriod()
+        await makeDue()
         await expect.poll(job.state).toBe('running') // the same worker has claimed it again, with the same epoch
         indexing.open()
 
@@ -200,6 +202,114 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
 
       expect(await next.result()).toBe('for Bob')
       await expect(lost.result()).rejects.toMatchObject({ code: 'WORK_NOT_FOUND' })
+    })
+  })
+
+  // The worker keeps its lease, so its second claim has the same holder and the same epoch as the lost one.
+  describe('work whose claim was lost, and which the same worker claims again,', () => {
+    const LATER = { delayMs: 3_600_000 }
+
+    it('rejects a transaction that a failed attempt of the lost claim has left behind', async () => {
+      const { hf, lag, failOver, makeDue, effects, query, table } = await open(kind)
+      const leftBehind = gate()
+      let runs = 0
+      let late: Promise<unknown> | undefined
+      const bill = hf.job(
+        'bill',
+        async (_: undefined, job) => {
+          runs += 1
+          const invoice = await job.transaction('invoice', write(`invoice ${runs}`))
+          const send = () => job.transaction('send', write(`sent ${invoice}`))
+          if (runs === 3) return send()
+          late ??= leftBehind.pass().then(send)
+          throw new Error('the mail server is down')
+        },
+        { retry: { initialDelayMs: LATER.delayMs, maxDelayMs: LATER.delayMs } },
+      )
+      await hf.worker([bill], { ...WORKER, parkDelayMs: 1 }).start()
+      const job = await bill.start(hf, undefined, LATER)
+      async function failOnce() {
+        await makeDue()
+        await until(
+          async () => (await query(`select 1 from ${table('work')} where parked_at_ms is not null`)).length,
+        )
+      }
+      await lag()
+      await failOnce()
+      await failOver()
+      await failOnce()
+      leftBehind.open()
+      await expect(late).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+      await query(`update ${table('work_call')} set due_at_ms = 0`)
+      await makeDue()
+
+      expect(await job.result()).toBe('sent invoice 2')
+      expect(await effects()).toEqual(['invoice 2', 'sent invoice 2'])
+    })
+
+    it.for(['job', 'saga'] as const)(
+      'rejects the delayed completion of a %s under the lost claim',
+      async (type) => {
+        const { hf, lag, failOver, makeDue, effects } = await open(kind)
+        const [first, second] = [gate(), gate()]
+        let invoices = 0
+        const save = (tx: OwnTransaction) => write(`invoice ${++invoices}`)(tx)
+        async function finish(saving: Promise<string>) {
+          const invoice = await saving
+          await (invoice === 'invoice 1' ? first : second).pass()
+          return invoice
+        }
+        const bill =
+          type === 'job'
+            ? hf.job('bill', (_: undefined, job) => finish(job.transaction('invoice', save)))
+            : hf.saga('bill', (s, _: undefined) => finish(s.transaction('invoice', save)))
+        await hf.worker([bill], WORKER).start()
+        const started = await bill.start(hf, undefined, LATER)
+        await lag()
+        await makeDue()
+        await first.reached
+        const completing = pauseAt('work.journal.before')
+        first.open()
+        await completing.reached
+        await failOver()
+        await makeDue()
+        await second.reached
+        const completed = pauseAt('work.journal.after')
+        completed.open()
+        completing.open()
+        await completed.reached
+        second.open()
+
+        expect(await started.result()).toBe('invoice 2')
+        // The first result came from the worker's memory. This one comes from the store.
+        expect(await bill.get(started.id).result()).toBe('invoice 2')
+        expect(await effects()).toEqual(['invoice 2'])
+      },
+    )
+
+    it('goes on under the new claim, if it has used nothing that was lost', async () => {
+      const { hf, lag, failOver, makeDue, effects } = await open(kind)
+      const rendering = gate()
+      let runs = 0
+      const report = hf.job('report', async (_: undefined, job) => {
+        runs += 1
+        await rendering.pass()
+        await job.transaction('save', write('report'))
+      })
+      await hf.worker([report], WORKER).start()
+      const job = await report.start(hf, undefined, LATER)
+      await lag()
+      await makeDue()
+      await rendering.reached
+      await failOver()
+      const claimed = pauseAt('work.claimed')
+      claimed.open()
+      await makeDue()
+      await claimed.reached
+      rendering.open()
+
+      await job.result()
+      expect([runs, await effects()]).toEqual([1, ['report']])
     })
   })
 
@@ -408,6 +518,48 @@ describe('on PostgreSQL', () => {
       if (runs === 1) expect(counting.roundTrips - before).toBeLessThan(500)
     },
   )
+
+  it('does not let a failed attempt repeat the transaction that the next attempt has lost', async () => {
+    const { lag, failOver, effects } = await open('postgres')
+    await using database = new InterruptingPool(cluster.url)
+    const [connecting, saving, sending] = [gate(), gate(), gate()]
+    // The failed attempt waits for its connection during the whole failover, as it can behind a pooler.
+    const isLeftBehind = new AsyncLocalStorage<true>()
+    const connect = database.pool.connect.bind(database.pool)
+    Reflect.set(database.pool, 'connect', (...given: []) =>
+      isLeftBehind.getStore() ? connecting.pass().then(() => connect()) : connect(...given),
+    )
+    const hf = onPool(database.pool, { log: silentLog })
+    await using _closing = { [Symbol.asyncDispose]: () => hf.close() }
+    let runs = 0
+    let late: Promise<unknown> | undefined
+    const bill = hf.job('bill', async (_: undefined, job) => {
+      const run = ++runs
+      const save = (name: string, what: string) =>
+        job.transaction(name, (tx) => tx.query('insert into effect values ($1)', [what]).then(() => what))
+      if (run === 1) {
+        late = saving.reached.then(() => isLeftBehind.run(true, () => save('invoice', 'invoice 1')))
+        throw new Error('the mail server is down')
+      }
+      await saving.pass()
+      const invoice = await save('invoice', `invoice ${run}`)
+      await sending.pass()
+      await save('send', `sent ${invoice}`)
+    })
+    await hf.worker([bill], WORKER).start()
+    const job = await bill.start(hf)
+    await connecting.reached
+    await lag()
+    saving.open()
+    await sending.reached
+    await failOver()
+    connecting.open()
+    await late?.catch(() => {})
+    sending.open()
+
+    await job.result()
+    expect(await effects()).toEqual(['invoice 3', 'sent invoice 3'])
+  })
 
   it.for(['the step', 'the step and its record', 'the compensation', 'a step that callStep has sent'])(
     'calls a participant in the same database again, if a failover has lost %s',

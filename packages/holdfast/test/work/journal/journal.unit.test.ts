@@ -56,7 +56,8 @@ function journalOn({ maxInFlight = 1, maxBatch = 100 } = {}) {
     },
     append(sagaId: string, guard = HERE): void {
       const id = `${sagaId}@${guard.leaseEpoch}`
-      const writer = writers.get(id) ?? journal.writer({ guard, id: sagaId, name: 'saga', incarnation: 1 })
+      const writer =
+        writers.get(id) ?? journal.writer({ guard, id: sagaId, name: 'saga', incarnation: 1, claimedAtMs: 1 })
       writers.set(id, writer)
       const writes = writer.pending()
       count += 1
