@@ -158,7 +158,7 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     const payment = s.id()
     const reserved = await reversible(s, id, 'reserve')
     // Approvals and cancellations often arrive during this step, and stay in the worker's memory until it ends.
-    await s.step('review', () => sleep(dice.below(6_000)))
+    const reviewed = await s.step('review', () => sleep(dice.below(6_000), reserved))
     await s.step('charge', (c) => callOutside(id, 'charge', `${placed} ${c.idempotencyKey} ${payment}`), {
       compensate: (c) => callOutside(id, 'refund', `${placed} ${c.idempotencyKey}`),
     })
@@ -172,7 +172,7 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
       packed: (b) => b.child('pack', pack, { id, reserved }),
     })
     if (fails) throw new Error('out of stock')
-    await reversible(s, id, 'ship', [reserved, approval, packed, wrapped, held].join(' '))
+    await reversible(s, id, 'ship', [reserved, approval, packed, wrapped, held, reviewed].join(' '))
     return reserved
   })
 

@@ -129,6 +129,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
         and value_of(split_part(value, ' ', 1), 'published') is distinct from split_part(value, ' ', 2)`,
   ],
   ['nothing acts on a lost commit', 'a lost transaction', shipsWithout(1, "value_of(subject, 'reserve')")],
+  ['nothing acts on a lost commit', "a step's stale result", shipsWithout(6, "value_of(subject, 'reserve')")],
   ['nothing acts on a lost commit', 'a lost signal', shipsWithout(2, "value_of(subject, 'approval')")],
   ['nothing acts on a lost commit', "a child's lost result", shipsWithout(3, "value_of(subject, 'pack')")],
   [

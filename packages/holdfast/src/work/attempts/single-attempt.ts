@@ -194,7 +194,7 @@ export async function attemptOnce<T>(
 }
 
 /** The first attempt of a job, which begins before the retry loop does. See job/first-attempt.ts. */
-export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step'> {
+export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step' | 'epoch'> {
   /** Resolves or rejects like `attemptOnce`. */
   readonly ended: Promise<unknown>
   abort(reason: unknown): void

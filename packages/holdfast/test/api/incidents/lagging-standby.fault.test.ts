@@ -11,6 +11,7 @@ import { holdfast, type OwnTransaction, silentLog, sql } from 'holdfast'
 import { callStep, sagaStep, toNodeHandler } from 'holdfast/http'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { holdfast as onPool } from 'holdfast/pg'
+import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { InterruptingPool } from '#support/database/interrupting-pool'
 import { LaggingCluster } from '#support/database/lagging-standby'
@@ -35,7 +36,9 @@ async function open(kind: StoreKind) {
   const url = kind === 'postgres' ? cluster.url : `sqlite:${folder.file('shop.db')}`
   if (kind === 'postgres')
     await cluster.query('drop schema if exists holdfast cascade; drop table if exists effect')
-  const hf = holdfast(url, { log: silentLog })
+  const dropped = gate()
+  const warn = (message: string) => void (message.includes('has dropped') && dropped.pass())
+  const hf = holdfast(url, { log: { ...silentLog, warn } })
   onTestFinished(() => hf.close().finally(folder.remove))
   await hf.migrate()
   const query = (text: string) =>
@@ -53,6 +56,8 @@ async function open(kind: StoreKind) {
       else await cluster.attachStandby().then(() => cluster.lag())
     },
     failOver: () => goBack(),
+    /** Resolves when a worker has dropped some work from its memory. */
+    dropped: dropped.reached,
     /** Ends the delay of all work. */
     makeDue: () => query(`update ${table('work')} set due_at_ms = 0`),
     effects: async () => (await query('select what from effect order by what')).map(({ what }) => what),
@@ -287,6 +292,36 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
       },
     )
 
+    it('sends the message of a compensation that it has prepared under the lost claim', async () => {
+      const { hf, lag, failOver, makeDue, dropped, effects } = await open(kind)
+      const stock = hf.topic('stock', {
+        events: { reserve: v.string(), release: v.string() },
+        key: (dish) => dish,
+      })
+      const warehouse = stock.consumer('warehouse', {
+        reserve: (tx, dish) => write(`reserve ${dish}`)(tx),
+        release: (tx, dish) => write(`release ${dish}`)(tx),
+      })
+      const checkout = hf.saga('checkout', async (s, dish: string) => {
+        await s.message('reserve', stock, 'reserve', dish, { compensate: { type: 'release', data: dish } })
+        throw new Error('the card was declined')
+      })
+      await hf.worker([checkout], WORKER).start()
+      const order = await checkout.start(hf, 'soup', LATER)
+      await lag()
+      const prepared = pauseAt('work.step.after')
+      await makeDue()
+      await prepared.reached
+      await failOver()
+      prepared.open()
+      await dropped
+      await makeDue()
+
+      await expect(order.result()).rejects.toThrow('the card was declined')
+      await hf.worker([warehouse]).drain()
+      expect(await effects()).toEqual(['release soup', 'reserve soup'])
+    })
+
     it('goes on under the new claim, if it has used nothing that was lost', async () => {
       const { hf, lag, failOver, makeDue, effects } = await open(kind)
       const rendering = gate()
@@ -338,6 +373,29 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
 
       await order.result()
       expect(await effects()).toEqual(['cash', 'shipped for cash'])
+    })
+
+    it('repeats a plain step that has computed its result from a lost transaction', async () => {
+      const { hf, lag, failOver, effects } = await open(kind)
+      const [beginning, printing] = [gate(), gate()]
+      let parcels = 0
+      const checkout = hf.saga('checkout', async (s) => {
+        await s.step('begin', beginning.pass)
+        const parcel = await s.transaction('pack', (tx) => write(`parcel ${++parcels}`)(tx))
+        const label = await s.step('print', () => printing.pass().then(() => `label of ${parcel}`))
+        await s.transaction('ship', write(label))
+      })
+      await hf.worker([checkout], WORKER).start()
+      const order = await checkout.start(hf)
+      await beginning.reached
+      await lag()
+      beginning.open()
+      await printing.reached
+      await failOver()
+      printing.open()
+
+      await order.result()
+      expect(await effects()).toEqual(['label of parcel 2', 'parcel 2'])
     })
 
     it('does not act on the lost result of its child', async () => {
