@@ -296,10 +296,21 @@ export class RelayLoop implements LocalRelay {
     const startedMs = clock.monotonic()
     const chunks = await this.#reader.read()
     const rowsFound = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
-    this.#nextReadAtMs = startedMs + readIntervalMs(rowsFound, this.#context.options, batchPauseMs(dialect))
+    const intervalMs = readIntervalMs(rowsFound, this.#context.options, batchPauseMs(dialect))
+    this.#nextReadAtMs = startedMs + intervalMs
     this.#isAboveFloors ||= rowsFound > 0
-    for (const chunk of chunks) void this.#publisher.send(chunk)
+    const sending = chunks.map((chunk) => this.#publisher.send(chunk))
+    if (intervalMs === 0) void Promise.all(sending).then(() => this.#endPause())
     return chunks
+  }
+
+  /**
+   * While a batch of a backlog is being published, a poll only reads the other partitions. If it finds little, it
+   * starts a pause, which must not delay the backlog's next batch.
+   */
+  #endPause(): void {
+    this.#nextReadAtMs = 0
+    this.#context.wakeup.notify()
   }
 }
 

@@ -1,6 +1,6 @@
 /** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
 
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { createOutbox, type TestRelayOptions } from '#support/message-engines'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
@@ -142,6 +142,22 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     await until(() => tried.includes(good))
     // This also fails if the relay blocks the event loop, because `until` then returns too late.
     expect(tried.length).toBeLessThan(500)
+  })
+
+  it('reads on in a backlog at once, although a poll has meanwhile found the other partitions empty', async () => {
+    await publish(200, () => ({ key: good }))
+    let nowMs = store.clock.monotonic()
+    using _clock = vi.spyOn(store.clock, 'monotonic').mockImplementation(() => nowMs)
+    const advanceUntil = (isReached: () => boolean) => until(() => isReached() || void nowMs++)
+    const resume = deferred<void>()
+    const seen: unknown[] = []
+    await using relay = start(({ payload }) => seen.push(payload) && resume.promise, { batchSize: 100 })
+    await advanceUntil(() => seen.length === 1)
+    const { emptyReads } = relay.stats()
+    await advanceUntil(() => relay.stats().emptyReads > emptyReads)
+    // The clock now stands still, so the pause after that empty read never ends.
+    resume.resolve()
+    await expect.poll(() => seen.map(Number)).toEqual(range(200))
   })
 
   it('sends a new message ahead of a burst of delayed ones, however slow the broker is', async () => {
