@@ -11,11 +11,12 @@ export interface Outcome {
   json(): any
 }
 
-/** Runs one command in this process and captures its output. */
+/** Runs one command in this process and captures its output. With `columns`, it prints as it does in a terminal. */
 export async function holdfast(
   argv: readonly string[],
   env: Io['env'] = {},
   sources: Partial<CommandSources> = {},
+  columns?: number,
 ): Promise<Outcome> {
   let out = ''
   let err = ''
@@ -29,6 +30,7 @@ export async function holdfast(
         err += text
       },
       colour: false,
+      columns,
       env,
     },
     sources,
