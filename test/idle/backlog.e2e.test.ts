@@ -1,7 +1,9 @@
 /** Counts what a backlog of short jobs costs, and checks that its fast claim obeys the limits. */
 import { once } from 'node:events'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { replacementIfOlderThan } from '#support/packages/postgres-release'
 import { freshDatabase } from '#support/postgres'
+import { startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 import { Process, times } from './growth.ts'
 
@@ -95,8 +97,11 @@ it('finds the jobs of other keys without reading the backlog of the only key tha
 it('touches no more pages per job of three busy keys if their backlog is ten times as long', async () => {
   const JOBS = 150
   async function pagesPerJob(backlog: number): Promise<number> {
-    await using process = new Process(await openDatabase())
+    // On a shared server, another test's open transaction would keep dead rows visible, which costs pages too.
+    await using server = await startPostgres({}, replacementIfOlderThan(15))
+    await using process = new Process(server.url)
     const hf = process.open()
+    await hf.migrate()
     let done = 0
     const job = hf.job('sync', (_n: number) => void done++, { key: (n) => `k${n % 3}`, concurrencyPerKey: 1 })
     await job.startMany(hf, itemsOf(backlog))
