@@ -22,9 +22,15 @@ import {
   underSnapshot,
 } from './growth.ts'
 
-/** Rolls back 10,001 transactions of five rows each. */
+/**
+ * Commits 10,001 transactions, each of which inserts five rows and deletes them. Rows that were rolled back
+ * would not do, because autovacuum can remove them in spite of an old snapshot.
+ */
 const LEAVE_DEAD_ROWS = `do $$ begin for i in 1..10001 loop
-  insert into holdfast.holdfast_queue_pending select i, n, 0, 0 from generate_series(1, 5) as n; rollback; end loop; end $$`
+  insert into holdfast.holdfast_queue_pending select i, n, 0, 0 from generate_series(1, 5) as n;
+  delete from holdfast.holdfast_queue_pending where group_id = i;
+  commit;
+end loop; end $$`
 
 let url: string
 beforeEach(async () => {
