@@ -16,7 +16,7 @@ const SETTINGS = {
   max_connections: String(100 * WORKERS),
   max_locks_per_transaction: '256',
   wal_level: 'logical',
-  log_min_messages: 'panic',
+  log_min_messages: 'fatal',
   log_min_error_statement: 'panic',
 }
 

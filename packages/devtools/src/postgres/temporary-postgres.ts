@@ -121,6 +121,8 @@ export class TemporaryPostgres {
   readonly start = async (): Promise<void> => {
     try {
       if (this.#bin === undefined) await this.#initialize()
+      // The port is chosen last, because another program could take it in the seconds that initdb needs.
+      this.#port ||= this.#options.port ?? (await freePort())
       await this.#startServer()
     } catch (cause) {
       const log = existsSync(this.#log) ? readFileSync(this.#log, 'utf8').trim() : ''
@@ -154,8 +156,7 @@ export class TemporaryPostgres {
   }
 
   async #initialize(): Promise<void> {
-    const { binaries: chosen, port } = this.#options
-    this.#port = port ?? (await freePort())
+    const chosen = this.#options.binaries
     let failure: unknown = new Error(`it is not installed; ${HOW_TO_INSTALL}`)
     // A server may report its version and still be unusable, for example if `nobody` cannot read its templates.
     for (const binaries of chosen === undefined ? findPostgres() : [chosen]) {

@@ -1,11 +1,14 @@
-import { chmodSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { chmodSync, existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
 import { delimiter, join } from 'node:path'
 import pg from 'pg'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { tempFolder } from '#support/files'
 import { isListening } from '#support/ports'
 import { debianPostgres } from '#support/postgres-server'
-import { packagedPostgres } from '../../src/postgres/binaries.ts'
+import { until } from '#support/wait'
+import { installedPostgres, packagedPostgres } from '../../src/postgres/binaries.ts'
 import { TemporaryPostgres } from '../../src/postgres/temporary-postgres.ts'
 
 function emptyFolder(): string {
@@ -82,4 +85,26 @@ it.each([
   ],
 ])('passes over an installation that %s', async (_, scripts) => {
   expect(await startWithPath(programs(scripts))).toContain(` from ${debianPostgres()}`)
+})
+
+it('starts although another program takes a port while the data folder is being created', async () => {
+  const marks = emptyFolder()
+  chmodSync(marks, 0o777)
+  const slow = programs({
+    initdb: `: >${marks}/began; until [ -e ${marks}/go ]; do sleep 0.1; done; exec ${debianPostgres()}/initdb "$@"`,
+    postgres: `exec ${debianPostgres()}/postgres "$@"`,
+  })
+  const server = new TemporaryPostgres({ binaries: installedPostgres(slow) })
+  onTestFinished(server.stop)
+  const starting = server.start()
+  await until(() => existsSync(join(marks, 'began')))
+
+  // If the server has chosen its port already, this takes that one.
+  const other = createServer().listen(Number(new URL(server.url).port), '127.0.0.1')
+  onTestFinished(() => void other.close())
+  await once(other, 'listening')
+  writeFileSync(join(marks, 'go'), '')
+
+  await starting
+  expect(await query(server.url, 'select 1 as one')).toEqual([{ one: 1 }])
 })
