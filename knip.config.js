@@ -3,19 +3,26 @@ import { readFileSync } from 'node:fs'
 const { paths } = JSON.parse(readFileSync(new URL('tsconfig.json', import.meta.url), 'utf8')).compilerOptions
 
 /** Describes a package. `started` lists the files that are started or bundled by path, instead of imported. */
-function workspace(folder, started) {
-  const prefix = `./${folder}/`
+function workspace(folder, started, others = []) {
+  const prefix = folder === '.' ? './' : `./${folder}/`
   const exported = Object.values(paths).flatMap(([path]) =>
-    path.startsWith(prefix) ? path.slice(prefix.length) : [],
+    path.startsWith(`${prefix}src/`) ? path.slice(prefix.length) : [],
   )
-  return { entry: [...exported, ...started, 'test/**/*.{mjs,ts}'], project: ['{src,test}/**/*.{mjs,ts,tsx}'] }
+  return {
+    entry: [...exported, ...started, 'test/**/*.{mjs,ts}', ...others],
+    project: ['{src,test}/**/*.{mjs,ts,tsx}', ...others],
+  }
 }
 
 export default {
   workspaces: {
     '.': {
-      entry: ['{scripts,examples,test}/**/*.{mjs,ts}', '!examples/apps/**'],
-      project: ['{scripts,examples,test}/**/*.{mjs,ts}', '!examples/apps/**'],
+      ...workspace(
+        '.',
+        ['src/cli/main.ts', 'src/cli/loader/decorators/hooks.ts', 'src/studio/app/main.tsx'],
+        ['{scripts,examples}/**/*.{mjs,ts}', '!examples/apps/**'],
+      ),
+      ignore: ['test/integrations/libraries/newest/types.ts'], // its folder has its own dependencies
       ignoreDependencies: [
         // Programs that the scripts run.
         '@arethetypeswrong/cli',
@@ -26,22 +33,13 @@ export default {
         // The examples in docs/reference/shared-brokers.md, which a test runs.
         'avsc',
         'protobufjs',
-        // Optional peers of holdfast, which only its own tests import.
-        '@nestjs/.+',
-        'rxjs',
-        'rabbitmq-client',
+        // The target of #support/*, and the workspace of the tools.
+        'holdfast-test-support',
+        'holdfast-devtools',
       ],
     },
-    'packages/holdfast': {
-      ...workspace('packages/holdfast', [
-        'src/cli/main.ts',
-        'src/cli/loader/decorators/hooks.ts',
-        'src/studio/app/main.tsx',
-      ]),
-      ignore: ['test/integrations/libraries/newest/types.ts'], // its folder has its own dependencies
-    },
-    'packages/devtools': {
-      ...workspace('packages/devtools', ['src/hunt/adapters/node/main.ts', 'src/race/**/watchdog-thread.ts']),
+    devtools: {
+      ...workspace('devtools', ['src/hunt/adapters/node/main.ts', 'src/race/**/watchdog-thread.ts']),
     },
   },
   // A type in the signature of an exported function must be exported for the declaration files.

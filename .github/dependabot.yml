@@ -11,7 +11,7 @@ updates:
         update-types: [minor, patch]
   # The newest version of each library, on which the nightly run tests the adapters.
   - package-ecosystem: npm
-    directory: /packages/holdfast/test/integrations/libraries/newest
+    directory: /test/integrations/libraries/newest
     schedule:
       interval: weekly
     groups:

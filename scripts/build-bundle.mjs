@@ -7,12 +7,11 @@ import { join, posix } from 'node:path'
 import { build } from 'esbuild'
 import { filesUnder, root } from './tool.mjs'
 
-const PACKAGE = 'packages/holdfast'
 /** users-frames.ts recognizes Holdfast's code by the name of this folder. */
 const CHUNKS = 'holdfast-chunks'
 
 const read = (path) => readFileSync(join(root, path), 'utf8')
-const { exports, bin } = JSON.parse(read(`${PACKAGE}/package.json`))
+const { exports, bin } = JSON.parse(read(`package.json`))
 const nameOf = (built) => posix.relative('dist', built).replace(/\.js$/, '')
 const exported = Object.values(exports).flatMap(({ default: built }) => (built ? nameOf(built) : []))
 
@@ -23,7 +22,7 @@ const embedStudio = {
     // An empty source map keeps a second copy of the app out of the package.
     const map = btoa('{"version":3,"sources":[""],"mappings":"A"}')
     builder.onLoad({ filter: /src[\\/]studio[\\/]bundle\.ts$/ }, () => ({
-      contents: `export const readBundle = () => ${read('dist/studio.json')}
+      contents: `export const readBundle = () => ${read('out/studio.json')}
         //# sourceMappingURL=data:application/json;base64,${map}`,
     }))
   },
@@ -44,7 +43,7 @@ const joinMainEntry = {
 }
 
 await build({
-  absWorkingDir: join(root, PACKAGE),
+  absWorkingDir: root,
   entryPoints: [
     ...[...exported, nameOf(bin.holdfast)].map((name) => ({ in: `src/${name}.ts`, out: name })),
     // Node loads these hooks by their path. register.ts, which is in a chunk, looks for them next to itself.
@@ -63,10 +62,7 @@ await build({
   plugins: [embedStudio, joinMainEntry],
 })
 // Node 22 and 24 parse the nearest package.json again for each import of a dependency, and ours is large.
-writeFileSync(
-  join(root, PACKAGE, 'dist', CHUNKS, 'package.json'),
-  '{ "type": "module", "sideEffects": false }\n',
-)
+writeFileSync(join(root, 'dist', CHUNKS, 'package.json'), '{ "type": "module", "sideEffects": false }\n')
 removeBareImports()
 deleteUnusedDeclarations()
 
@@ -75,7 +71,7 @@ deleteUnusedDeclarations()
  * Node would resolve each of these imports, and an application's bundler would warn about them.
  */
 function removeBareImports() {
-  const files = filesUnder(`${PACKAGE}/dist`, '.js')
+  const files = filesUnder(`dist`, '.js')
   // The lines stay, so that the source maps still fit.
   const texts = files.map((file) => read(file).replace(/^import "\..*";$/gm, ''))
   for (const [i, file] of files.entries()) {
@@ -88,8 +84,8 @@ function removeBareImports() {
 
 /** The compiler declares every module. Users need only the declarations that an entry point leads to. */
 function deleteUnusedDeclarations() {
-  const declarations = filesUnder(`${PACKAGE}/dist`, '.d.ts')
-  const used = new Set(exported.map((name) => `${PACKAGE}/dist/${name}.d.ts`))
+  const declarations = filesUnder(`dist`, '.d.ts')
+  const used = new Set(exported.map((name) => `dist/${name}.d.ts`))
   for (const file of used) {
     for (const [, path] of read(file).matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)) {
       const imported = posix.join(file, '..', `${path}.d.ts`)

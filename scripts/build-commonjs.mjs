@@ -8,7 +8,7 @@ import { basename, join } from 'node:path'
 import { build } from 'esbuild'
 import { root } from './tool.mjs'
 
-const DIST = 'packages/holdfast/dist'
+const DIST = 'dist'
 
 const { exports } = JSON.parse(readFileSync(join(root, DIST, '../package.json'), 'utf8'))
 

@@ -1,19 +1,16 @@
 /** Writes the SQL of Holdfast's tables, and its rules for errors, for the Python package. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { migrations } from '../packages/holdfast/src/migrations/index.ts'
-import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/participant/outage.ts'
-import { LOSSES_MAX, STORE_FAILURES } from '../packages/holdfast/src/primitives/callback/blame.ts'
-import { createStore } from '../packages/holdfast/src/store/create-store.ts'
-import { REFUSAL_STATES, TOO_SLOW_STATES } from '../packages/holdfast/src/store/engine/server-refusal.ts'
-import { finalSql, preludeSql, versionSql } from '../packages/holdfast/src/store/migrations/migration-sql.ts'
-import { PostgresEngine } from '../packages/holdfast/src/store/postgres/postgres-engine.ts'
-import {
-  SQL_STATES,
-  translatePostgresError,
-} from '../packages/holdfast/src/store/postgres/postgres-errors.ts'
-import { SqliteEngine } from '../packages/holdfast/src/store/sqlite/sqlite-engine.ts'
-import { HAS_CITUS, placementProblemSql } from '../packages/holdfast/src/store/transaction/citus-placement.ts'
+import { migrations } from '../src/migrations/index.ts'
+import { OUTAGES_BEFORE_HANDLER } from '../src/participant/outage.ts'
+import { LOSSES_MAX, STORE_FAILURES } from '../src/primitives/callback/blame.ts'
+import { createStore } from '../src/store/create-store.ts'
+import { REFUSAL_STATES, TOO_SLOW_STATES } from '../src/store/engine/server-refusal.ts'
+import { finalSql, preludeSql, versionSql } from '../src/store/migrations/migration-sql.ts'
+import { PostgresEngine } from '../src/store/postgres/postgres-engine.ts'
+import { SQL_STATES, translatePostgresError } from '../src/store/postgres/postgres-errors.ts'
+import { SqliteEngine } from '../src/store/sqlite/sqlite-engine.ts'
+import { HAS_CITUS, placementProblemSql } from '../src/store/transaction/citus-placement.ts'
 import { root } from './tool.mjs'
 
 /** `versions` has a list of statements for each schema version. Python replaces the schema's name. */

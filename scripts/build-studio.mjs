@@ -1,5 +1,5 @@
 /** Bundles the browser app of the studio. build-bundle.mjs embeds the result in the package. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 import { root } from './tool.mjs'
@@ -10,8 +10,8 @@ const licenseOf = (name) =>
 const { outputFiles } = await build({
   absWorkingDir: root,
   entryPoints: [
-    { in: 'packages/holdfast/src/studio/app/main.tsx', out: 'app' },
-    { in: 'packages/holdfast/src/studio/app/styles/index.css', out: 'app' },
+    { in: 'src/studio/app/main.tsx', out: 'app' },
+    { in: 'src/studio/app/styles/index.css', out: 'app' },
   ],
   outdir: 'unwritten',
   write: false,
@@ -22,4 +22,5 @@ const { outputFiles } = await build({
   footer: { js: `/* Includes Preact.\n${licenseOf('preact')}\nIncludes uPlot.\n${licenseOf('uplot')}*/` },
 })
 const texts = ['.js', '.css'].map((end) => outputFiles.find(({ path }) => path.endsWith(end)).text)
-writeFileSync(join(root, 'dist/studio.json'), JSON.stringify(texts))
+mkdirSync(join(root, 'out'), { recursive: true })
+writeFileSync(join(root, 'out/studio.json'), JSON.stringify(texts))

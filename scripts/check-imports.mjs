@@ -1,7 +1,7 @@
 /** Enforces the structure that docs/architecture.md describes: layers, no cycles, and small folders. */
 import { posix } from 'node:path'
 import { importsOf } from './sources.mjs'
-import { filesUnder } from './tool.mjs'
+import { filesUnder, SOURCES } from './tool.mjs'
 
 /** The folders of each package, from the bottom up. A folder may import only the folders in earlier rows. */
 const LAYERS = {
@@ -40,13 +40,13 @@ const LIBRARIES = [
 
 const MAX_FILES_PER_FOLDER = 30
 
-const isBuilt = (path) => /(^|\/)(dist|\.cache|__pycache__)\/|^packages\/holdfast\/docs\//.test(path)
+const isBuilt = (path) => /(^|\/)(dist|\.cache|__pycache__)\//.test(path)
 const filesIn = (...folders) =>
   folders.flatMap((folder) => filesUnder(folder, '')).filter((path) => !isBuilt(path))
-const imports = filesIn('packages', 'bench', 'scripts')
-  .filter((path) => /\.(tsx?|[cm]js)$/.test(path))
-  .flatMap(importsOf)
+const code = filesIn(...SOURCES, 'test', 'devtools/test', 'devtools/example', 'bench', 'scripts')
+const imports = code.filter((path) => /\.(tsx?|[cm]js)$/.test(path)).flatMap(importsOf)
 const inSource = imports.filter(({ path }) => placeOf(path) !== undefined)
+if (inSource.length === 0) throw new Error('found no imports in the sources')
 
 const problems = [
   ...inSource.flatMap((one) => {
@@ -55,15 +55,15 @@ const problems = [
   }),
   ...cyclesAmong(imports, ({ path, target }) => [path, target]),
   ...cyclesAmong(inSource, siblingsOf).filter((cycle) => /^import cycle: .*\/( |$)/m.test(cycle)),
-  ...fullFolders(filesIn('packages', 'test', 'bench', 'scripts', 'docs')),
+  ...fullFolders([...code, ...filesIn('docs')]),
 ]
 for (const problem of problems) console.error(problem)
 process.exit(problems.length > 0 ? 1 : 0)
 
 /** Returns the package, the path inside its `src`, and the layer of a source file. */
 function placeOf(path) {
-  const [, name, inner] = /^packages\/(\w+)\/src\/(.+)$/.exec(path) ?? []
-  if (name === undefined) return undefined
+  const [, name = 'holdfast', inner] = /^(?:(devtools)\/)?src\/(.+)$/.exec(path) ?? []
+  if (inner === undefined) return undefined
   const [folder] = inner.split('/')
   return { name, inner, folder, layer: LAYERS[name].findIndex((row) => row.includes(folder)) }
 }

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { root } from './tool.mjs'
 
 const VERSION_IN = {
-  'packages/holdfast/package.json': /"version": "(.+?)"/,
-  'packages/devtools/package.json': /"version": "(.+?)"/,
-  'package-lock.json': /"packages\/holdfast": \{[^}]*?"version": "(.+?)"/,
+  'package.json': /"version": "(.+?)"/,
+  'devtools/package.json': /"version": "(.+?)"/,
+  'package-lock.json': /"version": "(.+?)"/,
   'clients/python/pyproject.toml': /^version = "(.+?)"/m,
   'CHANGELOG.md': /^## (\S+)/m,
 }

@@ -3,12 +3,12 @@
  * process, and production code that sets its own timers or calls `AbortSignal.any`.
  */
 import { locate, sourceOf } from './sources.mjs'
-import { filesUnder, PACKAGES } from './tool.mjs'
+import { filesUnder, SOURCES } from './tool.mjs'
 
-const PRODUCTION = 'packages/holdfast/src/'
+const PRODUCTION = 'src/'
 
 /** The command lines, the entry point of a child process, and the browser app. */
-const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/adapters\/node\/main\.ts|studio\/app\/)/
+const PROGRAMS = /^(devtools\/)?src\/(cli\/|hunt\/adapters\/node\/main\.ts|studio\/app\/)/
 
 /**
  * Background work must use the timers and back-off of primitives/worker, so that it all starts, retries and
@@ -74,7 +74,7 @@ const RULES = [
       // It keeps the drivers from closing a connection in a process that is already exiting.
       path === `${PRODUCTION}store/sqlite/sqlite-wal.ts` ||
       // It searches the PATH for a folder that has both `initdb` and `postgres`.
-      path === 'packages/devtools/src/postgres/binaries.ts',
+      path === 'devtools/src/postgres/binaries.ts',
   },
   {
     pattern: /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g,
@@ -88,7 +88,7 @@ const RULES = [
   },
 ]
 
-for (const path of PACKAGES.flatMap((folder) => filesUnder(`${folder}/src`, '.ts'))) {
+for (const path of SOURCES.flatMap((folder) => filesUnder(folder, '.ts'))) {
   if (PROGRAMS.test(path)) continue
   const text = sourceOf(path)
   for (const { pattern, reason } of RULES.filter(({ isExempt }) => !isExempt(path))) {

@@ -4,7 +4,7 @@ import { run } from './tool.mjs'
 const checks = [
   ['format and lint', 'biome', ['check', '--error-on-warnings']],
   ['types', 'tsc', ['--noEmit', '-p', 'tsconfig.json']],
-  ['types of the browser app', 'tsc', ['-p', 'packages/holdfast/src/studio/app']],
+  ['types of the browser app', 'tsc', ['-p', 'src/studio/app']],
   ['layers and cycles', process.execPath, ['scripts/check-imports.mjs']],
   ['side effects and timers', process.execPath, ['scripts/check-side-effects.mjs']],
   ['build', process.execPath, ['scripts/build.mjs', '--if-stale']],

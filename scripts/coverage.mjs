@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { buildIfStale, root, run, runOrExit } from './tool.mjs'
 
 const PROJECTS = ['quick', 'long']
-const SOURCES = 'packages/*/src/**/*.ts'
+const SOURCES = '{src,devtools/src}/**/*.ts'
 const place = (...path) => join(root, '.cache/coverage', ...path)
 /** Has `FILE:LINE` for each line that a child process has run. */
 const ranInChildren = new Set()
@@ -22,8 +22,8 @@ let hasFailed = false
 
 buildIfStale()
 // The tools ship without source maps, which c8 needs. Deleting the stamp makes the next command build again.
-rmSync(join(root, 'dist/inputs.txt'))
-runOrExit('tsc', ['-p', 'packages/devtools/tsconfig.build.json', '--sourceMap', '--noCheck'])
+rmSync(join(root, 'out/tools-inputs.txt'))
+runOrExit('tsc', ['-p', 'devtools/tsconfig.build.json', '--sourceMap', '--noCheck'])
 rmSync(place(), { recursive: true, force: true })
 mkdirSync(place('raw'), { recursive: true })
 // Thousands of processes write megabytes each, so their files cannot wait for the end of the run.
@@ -69,7 +69,7 @@ function collectChildren(beforeMs) {
   mkdirSync(place('batch'))
   for (const name of names) renameSync(place('raw', name), place('batch', name))
   const folders = [`--temp-directory=${place('batch')}`, `--reports-dir=${place('batch')}`]
-  const files = [`--include=${SOURCES}`, '--include=packages/*/dist/**/*.js']
+  const files = [`--include=${SOURCES}`, '--include={dist,devtools/dist}/**/*.js']
   if (run('c8', ['report', '--reporter=lcovonly', '--merge-async', ...folders, ...files]) === 0) {
     for (const { file, lines } of readLcov('batch'))
       for (const { line, hasRun } of lines) if (hasRun) ranInChildren.add(`${file}:${line}`)
@@ -82,7 +82,7 @@ function report() {
   const folders = {}
   const lcov = []
   for (const [file, lines] of ranInWorkers) {
-    const folder = file.split('/').slice(1, -1).slice(0, 3).join('/')
+    const folder = /^(devtools\/)?src(\/[^/]+(?=\/))?/.exec(file)[0]
     lcov.push(`SF:${file}`)
     for (const [line, hasRun] of lines) {
       const isCovered = hasRun || ranInChildren.has(`${file}:${line}`)

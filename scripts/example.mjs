@@ -5,18 +5,18 @@ import { buildIfStale, root } from './tool.mjs'
 
 const EXAMPLES = {
   'food-delivery': [
-    'dist/examples/food-delivery/main.js',
+    'out/examples/food-delivery/main.js',
     'four services that get killed while they take orders',
   ],
   microservices: [
-    'dist/examples/microservices/main.js',
+    'out/examples/microservices/main.js',
     'an order, a refund and an outage in three small services',
   ],
-  bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and how to prevent them'],
-  locks: ['dist/examples/locks/main.js', 'a paused lock holder or leader, with and without fencing'],
-  ids: ['dist/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
-  shards: ['dist/examples/shards/main.js', 'a shop sharded across two databases'],
-  thriftpy: ['dist/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python 3.10)'],
+  bank: ['out/examples/bank/main.js', 'lost updates on a busy account, and how to prevent them'],
+  locks: ['out/examples/locks/main.js', 'a paused lock holder or leader, with and without fencing'],
+  ids: ['out/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
+  shards: ['out/examples/shards/main.js', 'a shop sharded across two databases'],
+  thriftpy: ['out/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python 3.10)'],
   studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
   nestjs: ['scripts/apps/main.ts', 'a NestJS application with Prisma', 'nestjs'],
   fastify: ['scripts/apps/main.ts', 'a Fastify application with Drizzle', 'fastify'],

@@ -4,6 +4,6 @@ import { pathToFileURL } from 'node:url'
 import { buildIfStale, root } from './tool.mjs'
 
 buildIfStale()
-const main = join(root, 'packages/holdfast/dist/cli/main.js')
+const main = join(root, 'dist/cli/main.js')
 process.argv[1] = main
 await import(pathToFileURL(main).href)

@@ -5,43 +5,46 @@
  * It selects by path, because the import graph misses the programs that tests start as child processes.
  */
 import { execFileSync } from 'node:child_process'
+import { readdirSync } from 'node:fs'
 
-const HOLDFAST = 'packages/holdfast/test'
-const DEVTOOLS = 'packages/devtools/test'
+const HOLDFAST = 'test'
+const DEVTOOLS = 'devtools/test'
+const LIBRARY_TESTS = readdirSync(HOLDFAST)
+  .filter((name) => name !== 'system')
+  .map((name) => `${HOLDFAST}/${name}`)
 
 /** A top folder of a package selects the test folder of the same name. These paths select other tests too. */
 const RELATED_TESTS = [
-  [/^packages\/holdfast\/src\/(core|store|primitives|api)\//, HOLDFAST, 'test/idle', 'test/shards'],
-  [/^packages\/holdfast\/src\/(messaging|work|admin|migrations)\//, 'test/idle'],
-  [/^packages\/holdfast\/src\/(core\/time|primitives|messaging|work|cli\/serve)\//, 'test/leaks'],
-  [/^packages\/holdfast\/src\/(store|api\/adapter)\//, `${DEVTOOLS}/race`],
-  [/^packages\/holdfast\/src\/migrations\//, `${HOLDFAST}/store`],
-  [/^packages\/holdfast\/src\/admin\//, `${HOLDFAST}/studio`, 'test/docs/troubleshooting'],
-  [/^packages\/holdfast\/src\/shards\//, 'test/shards', 'test/docs/across-shards'],
-  [/^packages\/holdfast\/src\/(participant|cli\/serve|integrations\/thrift-server)\//, 'test/python'],
-  [/^packages\/devtools\/(src|example)\//, `${DEVTOOLS}/cli`, 'test/python/hunt'],
-  [/^packages\/devtools\/src\/(sql|postgres)\//, DEVTOOLS],
-  [/^clients\/python\//, 'test/python'],
+  [/^src\/(core|store|primitives|api)\//, ...LIBRARY_TESTS, 'test/system/idle'],
+  [/^src\/(messaging|work|admin|migrations)\//, 'test/system/idle'],
+  [/^src\/(core\/time|primitives|messaging|work|cli\/serve)\//, 'test/system/leaks'],
+  [/^src\/(store|api\/adapter)\//, `${DEVTOOLS}/race`],
+  [/^src\/migrations\//, `${HOLDFAST}/store`],
+  [/^src\/admin\//, `${HOLDFAST}/studio`, 'test/system/docs/troubleshooting'],
+  [/^src\/shards\//, 'test/shards', 'test/system/docs/across-shards'],
+  [/^src\/(participant|cli\/serve|integrations\/thrift-server)\//, 'test/system/python'],
+  [/^devtools\/(src|example)\//, `${DEVTOOLS}/cli`, 'test/system/python/hunt'],
+  [/^devtools\/src\/(sql|postgres)\//, DEVTOOLS],
+  [/^clients\/python\//, 'test/system/python'],
   [
     /^docs\/(how-to|tutorial|reference)\//,
-    'test/docs',
-    'test/python/guides',
+    'test/system/docs',
+    'test/system/python/guides',
     `${HOLDFAST}/messaging/broker/kafka/guide`,
   ],
-  [
-    /^docs\/how-to\/scaling\/|^packages\/holdfast\/src\/cli\/import\//,
-    `${HOLDFAST}/messaging/broker/kafka/growth`,
-  ],
-  [/^examples\//, 'test/examples'],
-  [/^examples\/food-delivery\//, 'test/demo'],
-  [/^scripts\/(build|prepack)|package\.json$/, 'test/package'],
-  [/^test\/(support|contracts)\/|^vitest\.config\.ts$|^package-lock\.json$/, 'packages', 'test'],
+  [/^docs\/how-to\/scaling\/|^src\/cli\/import\//, `${HOLDFAST}/messaging/broker/kafka/growth`],
+  [/^examples\//, 'test/system/examples'],
+  [/^examples\/food-delivery\//, 'test/system/demo'],
+  [/^scripts\/(build|prepack)|package\.json$/, 'test/system/package'],
+  [/^test\/(support|contracts)\/|^vitest\.config\.ts$|^package-lock\.json$/, DEVTOOLS, HOLDFAST],
 ]
 
 const git = (...args) => execFileSync('git', args, { encoding: 'utf8' }).split('\n').filter(Boolean)
 
 function testFoldersOf(path) {
-  const own = /^(?:packages\/\w+\/(?:src|test)|test)\/(?:[^/]+\/)?/.exec(path)?.[0].replace('/src/', '/test/')
+  const own = /^(?:devtools\/)?(?:src|test(?:\/system)?)\/(?:[^/]+\/)?/
+    .exec(path)?.[0]
+    .replace('src/', 'test/')
   const related = RELATED_TESTS.flatMap(([pattern, ...folders]) => (pattern.test(path) ? folders : []))
   return own === undefined ? related : [own, ...related]
 }

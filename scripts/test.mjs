@@ -13,7 +13,7 @@ const projects = args.some((arg) => arg.startsWith('--project'))
 buildIfStale()
 const needsNamespace = /--project[= ]network\b/.test(args.join(' '))
 if (needsNamespace) {
-  const { prepareNamespace } = await tsImport('../test/network/namespace.ts', import.meta.url)
+  const { prepareNamespace } = await tsImport('../test/system/network/namespace.ts', import.meta.url)
   prepareNamespace()
 }
 let node = process.execPath

@@ -7,7 +7,8 @@ import { fileURLToPath } from 'node:url'
 export const root = fileURLToPath(new URL('..', import.meta.url))
 
 /** The folders of the two packages, in the order in which they are built. */
-export const PACKAGES = ['packages/holdfast', 'packages/devtools']
+export const PACKAGES = ['.', 'devtools']
+export const SOURCES = ['src', 'devtools/src']
 
 /** Runs a command synchronously with inherited output, and returns its exit code. */
 export function run(command, args, options = {}) {
@@ -36,18 +37,16 @@ export function buildIfStale() {
   runOrExit(process.execPath, ['scripts/build.mjs', '--if-stale'], { stdio: ['ignore', 2, 2] })
 }
 
-/** Lists the files under `folder` that end in one of `endings`. Paths start at the repository and use `/`. */
+/**
+ * Lists the files under `folder` that end in one of `endings`. Paths start at the repository and use `/`. It throws
+ * if there are none, because a check of no files would pass.
+ */
 export function filesUnder(folder, ...endings) {
-  let entries
-  try {
-    entries = readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
-  } catch (error) {
-    if (error.code === 'ENOENT') return []
-    throw error
-  }
-  return entries
+  const files = readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile() && endings.some((ending) => entry.name.endsWith(ending)))
     .map((entry) => join(entry.parentPath, entry.name).slice(root.length).replaceAll('\\', '/'))
     .filter((path) => !path.includes('node_modules/'))
     .sort()
+  if (files.length === 0) throw new Error(`${folder} has no files that end in "${endings.join('" or "')}"`)
+  return files
 }

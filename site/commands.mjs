@@ -6,10 +6,10 @@ import { root } from '../scripts/tool.mjs'
 
 // The package does not export its commands, so they are loaded from the sources.
 const sources = register({ namespace: 'commands', tsconfig: join(root, 'tsconfig.json') })
-const load = (path) => sources.import(`../packages/${path}`, import.meta.url)
+const load = (path) => sources.import(`../${path}`, import.meta.url)
 const { toolCommands } = await load('devtools/src/cli/index.ts')
-const { commandSections } = await load('holdfast/src/cli/commands.ts')
-const { STORE_OPTIONS } = await load('holdfast/src/cli/open-store.ts')
+const { commandSections } = await load('src/cli/commands.ts')
+const { STORE_OPTIONS } = await load('src/cli/open-store.ts')
 
 const escaped = (text) => text.replace(/[<|*_]|\{\{/g, (sign) => `&#${sign.charCodeAt(0)};${sign.slice(1)}`)
 

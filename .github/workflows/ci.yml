@@ -48,7 +48,7 @@ jobs:
       - if: matrix.step == 'hunt-toolchains' || matrix.step == 'server-versions'
         uses: actions/setup-go@v6
         with:
-          go-version-file: packages/devtools/test/cli/hunt/shops/go.mod
+          go-version-file: devtools/test/cli/hunt/shops/go.mod
           cache: false
       - if: matrix.step == 'server-versions' || matrix.step == 'postgres-versions' || matrix.step == 'long'
         uses: mamba-org/setup-micromamba@v2

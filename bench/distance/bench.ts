@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
+import { install } from '../../test/integrations/libraries/install.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { ADDED_MS, startProxy } from '../lib/proxy.ts'
 import { type Sample, toRows } from '../lib/report.ts'

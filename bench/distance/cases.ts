@@ -96,9 +96,7 @@ async function publish(url: string) {
 
 function publishThrough(name: 'kysely' | 'prisma'): Prepare {
   return async (url) => {
-    const { libraries, loader } = await import(
-      '../../packages/holdfast/test/integrations/libraries/libraries.ts'
-    )
+    const { libraries, loader } = await import('../../test/integrations/libraries/libraries.ts')
     const library = await libraries[name]({ load: loader('newest'), driver: 'pg', at: url, max: CONNECTIONS })
     const hf = library.connect({ pool: library.pool })
     await hf.migrate()

@@ -15,8 +15,8 @@ import {
   times,
   underSnapshot,
   waitFor,
-} from '../../test/idle/growth.ts'
-import { BACKLOGS, pagesBesideJobs } from '../../test/idle/waiting-jobs.ts'
+} from '../../test/system/idle/growth.ts'
+import { BACKLOGS, pagesBesideJobs } from '../../test/system/idle/waiting-jobs.ts'
 import type { Bench } from '../lib/bench.ts'
 import { atMost, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'

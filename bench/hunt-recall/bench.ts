@@ -67,7 +67,7 @@ async function hunt(
   copyFileSync(pathOf(TESTS[registry]), join(cwd, TESTS[registry]))
   const options = ['--json', '--fresh', '--no-remedies', '--html', `${name}.html`, '--store', url]
   const command = [registry === 'npm' ? process.execPath : 'venv/bin/python', TESTS[registry], name]
-  const cli = pathOf('../../packages/holdfast/dist/cli/main.js')
+  const cli = pathOf('../../dist/cli/main.js')
   const child = spawn(process.execPath, [cli, 'hunt', ...options, '--', ...command], { cwd })
   const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
   const races: Race[] | undefined = code === 0 || code === 1 ? JSON.parse(out).races : undefined

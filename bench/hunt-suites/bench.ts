@@ -95,7 +95,7 @@ async function hunt(
     mkdirSync(join(cwd, 'node_modules'))
     for (const name of ['express', 'pg', 'vitest'])
       symlinkSync(join(ROOT, 'node_modules', name), join(cwd, 'node_modules', name))
-    const main = join(ROOT, 'packages/holdfast/dist/cli/main.js')
+    const main = join(ROOT, 'dist/cli/main.js')
     const child = spawn(process.execPath, [main, 'hunt', ...options, '--', ...suite.write(cwd)], { cwd })
     let log = ''
     child.stderr.setEncoding('utf8').on('data', (chunk: string) => {

@@ -88,15 +88,7 @@ async function hunt(script: string, args: readonly string[], url: string): Promi
   try {
     const child = spawn(
       process.execPath,
-      [
-        pathOf('../../packages/holdfast/dist/cli/main.js'),
-        'hunt',
-        ...options,
-        '--',
-        process.execPath,
-        pathOf(script),
-        ...args,
-      ],
+      [pathOf('../../dist/cli/main.js'), 'hunt', ...options, '--', process.execPath, pathOf(script), ...args],
       { cwd },
     )
     const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])

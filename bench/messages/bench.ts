@@ -6,7 +6,7 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
+import { install } from '../../test/integrations/libraries/install.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { atMost, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'

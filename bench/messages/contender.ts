@@ -8,7 +8,7 @@ import { median } from '../lib/report.ts'
 import { type Order, SYSTEMS, type SystemName, TOPIC } from './systems.ts'
 
 const [name, url] = process.argv.slice(2) as [SystemName, string]
-const LIBRARIES = '../../packages/holdfast/test/integrations/libraries/newest/package.json'
+const LIBRARIES = '../../test/integrations/libraries/newest/package.json'
 const PRODUCERS = 8
 const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6
 

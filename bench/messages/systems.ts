@@ -93,9 +93,7 @@ const own = (options?: Parameters<typeof onHoldfast>[2]) => (url: string) =>
   onHoldfast(holdfast(url, { maxConnections: CONNECTIONS }), ownInsert, options)
 
 const through = (name: 'drizzle' | 'prisma') => async (url: string) => {
-  const { libraries, loader } = await import(
-    '../../packages/holdfast/test/integrations/libraries/libraries.ts'
-  )
+  const { libraries, loader } = await import('../../test/integrations/libraries/libraries.ts')
   const library = await libraries[name]({ load: loader('newest'), driver: 'pg', at: url, max: CONNECTIONS })
   const tag = name === 'drizzle' && loader('newest')('drizzle-orm').sql
   const insert: Insert = (tx, table, id) =>
@@ -260,7 +258,7 @@ async function bareSql(url: string): Promise<System> {
 export const SYSTEMS = {
   holdfast: own(),
   async 'holdfast (baseline)'(url: string) {
-    const other = await import(`${process.env.HOLDFAST_BENCH_BASELINE}/packages/holdfast/dist/index.js`)
+    const other = await import(`${process.env.HOLDFAST_BENCH_BASELINE}/dist/index.js`)
     return onHoldfast(other.holdfast(url, { maxConnections: CONNECTIONS }), ownInsert, {})
   },
   'holdfast (batches)': own({ isBatch: true }),

@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { deferred } from '../../packages/holdfast/src/core/time/deferred.ts'
+import { deferred } from '../../src/core/time/deferred.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { Ledger } from '../lib/clients.ts'

@@ -106,7 +106,7 @@ function withBanks(
 }
 
 async function load(checkout: string): Promise<typeof current> {
-  const require = createRequire(resolve(checkout, 'packages/holdfast/package.json'))
+  const require = createRequire(resolve(checkout, 'package.json'))
   const entry = (name: string) => import(pathToFileURL(require.resolve(name)).href)
   return { ...(await entry('holdfast/pg')), ...(await entry('holdfast/two-phase')) }
 }

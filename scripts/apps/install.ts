@@ -18,16 +18,7 @@ export function folderOf(app: App | 'nextjs'): string {
  * would load a second copy of NestJS from this repository.
  */
 export async function pack(folder: string): Promise<string> {
-  return join(
-    folder,
-    await npm(join(root, 'packages/holdfast'), [
-      'pack',
-      '--silent',
-      '--ignore-scripts',
-      '--pack-destination',
-      folder,
-    ]),
-  )
+  return join(folder, await npm(root, ['pack', '--silent', '--ignore-scripts', '--pack-destination', folder]))
 }
 
 /** Installs the dependencies of an application and the packed Holdfast, and compiles the application. */

@@ -1,10 +1,10 @@
 /**
- * Generates the tables in docs/reference/errors.md from `packages/holdfast/src/core/errors/error-table.ts`.
+ * Generates the tables in docs/reference/errors.md from `src/core/errors/error-table.ts`.
  * Needs tsx. With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ERROR_SECTIONS } from '../../packages/holdfast/src/core/errors/error-table.ts'
+import { ERROR_SECTIONS } from '../../src/core/errors/error-table.ts'
 import { root } from '../tool.mjs'
 
 const path = join(root, 'docs/reference/errors.md')
@@ -20,7 +20,7 @@ for (const [section, kinds] of Object.entries(ERROR_SECTIONS)) {
 if (after === before) process.exit(0)
 if (process.argv.includes('--check')) {
   console.error(
-    'docs/reference/errors.md differs from packages/holdfast/src/core/errors/error-table.ts: run npm run docs -- generate',
+    'docs/reference/errors.md differs from src/core/errors/error-table.ts: run npm run docs -- generate',
   )
   process.exit(1)
 }

@@ -1,7 +1,7 @@
 /** Turns the `@example` blocks of doc comments into modules that the compiler can check. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { filesUnder, PACKAGES, root } from '../tool.mjs'
+import { filesUnder, root, SOURCES } from '../tool.mjs'
 
 const read = (path) => readFileSync(join(root, path), 'utf8')
 
@@ -15,7 +15,7 @@ for (const [entry, index] of [
   ['holdfast-devtools', 'race/index.ts'],
   ['holdfast-devtools', 'hunt/index.ts'],
 ])
-  for (const [, list] of read(`packages/devtools/src/${index}`).matchAll(/^export \{([^}]*)\}/gm))
+  for (const [, list] of read(`devtools/src/${index}`).matchAll(/^export \{([^}]*)\}/gm))
     for (const name of list.split(',')) if (/^\s*\w+\s*$/.test(name)) entryOf.set(name.trim(), entry)
 
 /**
@@ -23,7 +23,7 @@ for (const [entry, index] of [
  * and the names of example-scope.d.ts.
  */
 export function docExamples() {
-  return PACKAGES.flatMap((folder) => filesUnder(`${folder}/src`, '.ts')).flatMap((path) => {
+  return SOURCES.flatMap((folder) => filesUnder(folder, '.ts')).flatMap((path) => {
     const source = read(path)
     return [...source.matchAll(/@example\n *\* ```ts\n([\s\S]*?)\n *\* ```/g)].map((match) => {
       const code = match[1].replace(/^ *\* ?/gm, '')

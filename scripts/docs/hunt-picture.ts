@@ -4,11 +4,11 @@ import { spawnSync } from 'node:child_process'
 import { chmodSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { tempFolder } from '#support/files'
-import { launchChromium } from '../../packages/holdfast/test/studio/chromium.ts'
+import { launchChromium } from '../../test/studio/chromium.ts'
 
 using folder = tempFolder('picture')
 chmodSync(folder.path, 0o755)
-const command = [resolve('packages/holdfast/dist/cli/main.js'), 'hunt', '--example']
+const command = [resolve('dist/cli/main.js'), 'hunt', '--example']
 assert.equal(spawnSync(process.execPath, command, { cwd: folder.path }).status, 1, 'the race was not found')
 
 const browser = await launchChromium()

@@ -10,7 +10,7 @@ import { freePorts } from '#support/ports'
 import { debianPostgres } from '#support/postgres-server'
 import { findBinary } from '#support/servers'
 import { until } from '#support/wait'
-import { debianFolders } from '../../packages/devtools/src/postgres/binaries.ts'
+import { debianFolders } from '../../devtools/src/postgres/binaries.ts'
 
 const SLOWLY = { intervalMs: 500, deadlineMs: 300_000 }
 

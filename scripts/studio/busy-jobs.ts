@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
-import { holdfast } from '../../packages/holdfast/src/integrations/libraries/pg.ts'
+import { holdfast } from '../../src/integrations/libraries/pg.ts'
 
 interface Customer {
   readonly customer: string

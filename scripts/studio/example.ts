@@ -1,7 +1,7 @@
 import { startPostgres } from '#support/postgres-server'
 import { openRunFolder } from '#support/run-folder'
-import { studio } from '../../packages/holdfast/test/admin/on-store.ts'
-import { listen } from '../../packages/holdfast/test/studio/http.ts'
+import { studio } from '../../test/admin/on-store.ts'
+import { listen } from '../../test/studio/http.ts'
 import { startBadNight } from './bad-night.ts'
 import { startBusyJobs } from './busy-jobs.ts'
 

@@ -1,5 +1,5 @@
 /** `npm run docs -- pictures` updates the studio screenshot in the README. Install the font Inter first. */
-import { launchChromium } from '../../packages/holdfast/test/studio/chromium.ts'
+import { launchChromium } from '../../test/studio/chromium.ts'
 import { startExample } from './example.ts'
 
 const { url } = await startExample()

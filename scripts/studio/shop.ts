@@ -10,8 +10,8 @@ import { serve } from '../../examples/food-delivery/shared/http.ts'
 import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
 import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
-import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
-import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
+import { internalsOf } from '../../src/api/internals.ts'
+import { sql } from '../../src/store/sql/sql.ts'
 
 /** Receives a request's headers and body as text. To intercept the request, throw or return a response. */
 export type Fault = (service: string, request: string) => Response | Promise<Response> | undefined

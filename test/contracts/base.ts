@@ -1,7 +1,7 @@
 /** The contract that leases, idempotency records and fences must satisfy on every store. */
 
-import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
-import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { migrations } from '../../src/migrations/index.ts'
+import { migrate } from '../../src/store/migrations/migration-runner.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'
 import { describeIdempotencyRecords } from './base/idempotency-records.ts'

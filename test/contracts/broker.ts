@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe } from 'vitest'
-import type { Broker } from '../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Broker } from '../../src/messaging/broker/broker.ts'
 import { describeCrashes } from './broker/crashes.ts'
 import { describeDelivery } from './broker/delivery.ts'
 import type { BrokerFixture, BrokerSetup } from './broker/fixture.ts'

@@ -1,4 +1,4 @@
-import type { Locks } from '../../packages/holdfast/src/concurrency/lock/locks.ts'
+import type { Locks } from '../../src/concurrency/lock/locks.ts'
 import type { TestKit } from './test-kit.ts'
 
 /** The fixture of one test: two clients of the same server, and a unique lock name. */

@@ -1,5 +1,5 @@
 /** The contract suite that every store adapter must pass. */
-import { setFailpointHook } from '../../packages/holdfast/src/core/diagnostics/failpoint.ts'
+import { setFailpointHook } from '../../src/core/diagnostics/failpoint.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
 import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'

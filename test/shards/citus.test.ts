@@ -13,10 +13,10 @@ import type { PoolClient } from 'pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
-import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
-import { readBlocks } from '../docs/blocks.ts'
-import { followGuide } from '../docs/follow-guide.ts'
-import { runPython } from '../python/python.ts'
+import { holdfast as command } from '../cli/run.ts'
+import { readBlocks } from '../system/docs/blocks.ts'
+import { followGuide } from '../system/docs/follow-guide.ts'
+import { runPython } from '../system/python/python.ts'
 import { expectOnce, open, placeOrders, query, range } from './client.ts'
 import { COLUMNS, CUSTOMERS, type Library, run, type Shop, shopIn } from './shop.ts'
 import { crash, testShop } from './suite.ts'
@@ -290,7 +290,7 @@ it('fails a job after its attempts if a node rejects its commit every time', asy
   expect(await query(url, `select from ${table}`)).toEqual([])
 })
 
-// test/topologies has the ordinary cases.
+// test/system/topologies has the ordinary cases.
 it.each([
   [
     'a distributed table, by a key without its distribution column',
@@ -456,12 +456,7 @@ it('finishes or undoes a move that was killed in any step, and never has two uns
   const stopOrdering = keepOrdering(shop)
   const name = `${schema}_2`
   async function killIn(step: string, to: typeof first): Promise<void> {
-    const child = spawn(process.execPath, [
-      'packages/holdfast/dist/cli/main.js',
-      ...moveOf(name, to),
-      '--store',
-      url,
-    ])
+    const child = spawn(process.execPath, ['dist/cli/main.js', ...moveOf(name, to), '--store', url])
     child.stderr.on('data', (text) => String(text).includes(step) && child.kill('SIGKILL'))
     expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
     expect(await copiesOf(name), step).not.toEqual(['open', 'open'])

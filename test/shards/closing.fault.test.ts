@@ -12,9 +12,9 @@ import { freshDatabase } from '#support/postgres'
 import { startFixture } from '#support/process'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
-import { systemClock } from '../../packages/holdfast/src/core/time/clock.ts'
-import { within } from '../../packages/holdfast/src/core/time/timer.ts'
-import { DRAIN_TIMEOUT_MS } from '../../packages/holdfast/src/primitives/worker/drain.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
+import { within } from '../../src/core/time/timer.ts'
+import { DRAIN_TIMEOUT_MS } from '../../src/primitives/worker/drain.ts'
 import { query } from './client.ts'
 
 it.concurrent.each(['from the start', 'later'])(

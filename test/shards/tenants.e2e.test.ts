@@ -30,9 +30,9 @@ import { freshHoldfast } from '#support/fresh-holdfast'
 import { describeWith, natsServer } from '#support/servers'
 import { type StoreKind, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
-import { acquireLock } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
-import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
-import { clientOf, TOKEN } from '../../packages/holdfast/test/integrations/thrift-server/served.ts'
+import { acquireLock } from '../../src/primitives/thrift/idl.ts'
+import { holdfast as command } from '../cli/run.ts'
+import { clientOf, TOKEN } from '../integrations/thrift-server/served.ts'
 
 const MISMATCH = { code: 'SHARD_MISMATCH' }
 const DOWN = 'postgres://app@127.0.0.1:1/down'

@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import { PIPELINED_CONTROL } from '../../packages/holdfast/src/store/sql/pipelined-control.ts'
+import { PIPELINED_CONTROL } from '../../src/store/sql/pipelined-control.ts'
 
 export interface Alteration {
   /** Matches the SQL text to replace. */

@@ -1,9 +1,9 @@
 /** A short lease expires by accident on a busy machine. So tests use long leases, and end them explicitly. */
-import { type AnyHoldfast, INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
-import { isLeased } from '../../packages/holdfast/src/primitives/lease/heartbeat.ts'
-import { PAUSED } from '../../packages/holdfast/src/primitives/lease/pause.ts'
-import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../packages/holdfast/src/store/store.ts'
+import { type AnyHoldfast, INTERNALS } from '../../src/api/internals.ts'
+import { isLeased } from '../../src/primitives/lease/heartbeat.ts'
+import { PAUSED } from '../../src/primitives/lease/pause.ts'
+import { sql } from '../../src/store/sql/sql.ts'
+import type { Store } from '../../src/store/store.ts'
 import { LONG_WAIT_MS } from './time/limits.ts'
 
 /** Outlasts any stall. A lease that is granted just after `endLeases` still expires before `until` gives up. */

@@ -1,8 +1,8 @@
 import * as v from 'valibot'
-import { seededRandom, seedOption } from '../../packages/holdfast/src/api/testing/seeded-random.ts'
-import type { Clock } from '../../packages/holdfast/src/core/time/clock.ts'
-import { checkArguments, show } from '../../packages/holdfast/src/core/validation/arguments.ts'
-import { resolveOptions, valueThat } from '../../packages/holdfast/src/core/validation/option-schemas.ts'
+import { seededRandom, seedOption } from '../../src/api/testing/seeded-random.ts'
+import type { Clock } from '../../src/core/time/clock.ts'
+import { checkArguments, show } from '../../src/core/validation/arguments.ts'
+import { resolveOptions, valueThat } from '../../src/core/validation/option-schemas.ts'
 
 /** A clock that advances only when a test moves it. */
 export interface ManualClock extends Clock {

@@ -3,27 +3,20 @@
  * guarantee use `holdfast()`.
  */
 import * as v from 'valibot'
-import { type Logger, toLog } from '../../packages/holdfast/src/core/diagnostics/log.ts'
-import type { Broker } from '../../packages/holdfast/src/messaging/broker/broker.ts'
-import { type Consumer, createConsumer } from '../../packages/holdfast/src/messaging/inbox/consumer.ts'
+import { type Logger, toLog } from '../../src/core/diagnostics/log.ts'
+import type { Broker } from '../../src/messaging/broker/broker.ts'
+import { type Consumer, createConsumer } from '../../src/messaging/inbox/consumer.ts'
 import {
   CONSUMER_TTL_MS,
   type ConsumerDefinition,
   ConsumerOptions,
-} from '../../packages/holdfast/src/messaging/inbox/consumer-options.ts'
-import { DEFAULT_OUTBOX, Outbox } from '../../packages/holdfast/src/messaging/outbox/outbox.ts'
-import { createRelay, type Relay } from '../../packages/holdfast/src/messaging/outbox/relay/relay.ts'
-import {
-  RELAY_TTL_MS,
-  RelayOptions,
-} from '../../packages/holdfast/src/messaging/outbox/relay/relay-options.ts'
-import {
-  createQueue,
-  type DatabaseBroker,
-  QueueOptions,
-} from '../../packages/holdfast/src/messaging/queue/store-queue.ts'
-import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../packages/holdfast/src/store/store.ts'
+} from '../../src/messaging/inbox/consumer-options.ts'
+import { DEFAULT_OUTBOX, Outbox } from '../../src/messaging/outbox/outbox.ts'
+import { createRelay, type Relay } from '../../src/messaging/outbox/relay/relay.ts'
+import { RELAY_TTL_MS, RelayOptions } from '../../src/messaging/outbox/relay/relay-options.ts'
+import { createQueue, type DatabaseBroker, QueueOptions } from '../../src/messaging/queue/store-queue.ts'
+import { sql } from '../../src/store/sql/sql.ts'
+import type { Store } from '../../src/store/store.ts'
 
 interface PartOptions {
   readonly broker: Broker

@@ -4,8 +4,8 @@ import {
   debianFolders,
   installedPostgres,
   type PostgresBinaries,
-} from '../../packages/devtools/src/postgres/binaries.ts'
-import { TemporaryPostgres } from '../../packages/devtools/src/postgres/temporary-postgres.ts'
+} from '../../devtools/src/postgres/binaries.ts'
+import { TemporaryPostgres } from '../../devtools/src/postgres/temporary-postgres.ts'
 import { WORKERS } from './each-file/workers.ts'
 import { tempRoot } from './files.ts'
 import { postgresRelease } from './packages/postgres-release.ts'

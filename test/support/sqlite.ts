@@ -1,9 +1,9 @@
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import LibSql from 'libsql'
-import { warnOfSeveralLibraries } from '../../packages/holdfast/src/api/drivers/sqlite-library.ts'
-import { silentLog } from '../../packages/holdfast/src/core/diagnostics/log.ts'
-import type { SqliteDatabaseLike } from '../../packages/holdfast/src/store/sqlite/sqlite-client.ts'
+import { warnOfSeveralLibraries } from '../../src/api/drivers/sqlite-library.ts'
+import { silentLog } from '../../src/core/diagnostics/log.ts'
+import type { SqliteDatabaseLike } from '../../src/store/sqlite/sqlite-client.ts'
 
 export type SqliteDriver = 'libsql' | 'better-sqlite3' | 'node:sqlite'
 

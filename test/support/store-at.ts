@@ -2,11 +2,11 @@
 
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import * as v from 'valibot'
-import { assembleHoldfast, HoldfastOptions } from '../../packages/holdfast/src/api/holdfast.ts'
-import { INTERNALS } from '../../packages/holdfast/src/api/internals.ts'
-import type { PgPoolLike } from '../../packages/holdfast/src/store/postgres/postgres-client.ts'
-import { PostgresEngine } from '../../packages/holdfast/src/store/postgres/postgres-engine.ts'
-import type { Store } from '../../packages/holdfast/src/store/store.ts'
+import { assembleHoldfast, HoldfastOptions } from '../../src/api/holdfast.ts'
+import { INTERNALS } from '../../src/api/internals.ts'
+import type { PgPoolLike } from '../../src/store/postgres/postgres-client.ts'
+import { PostgresEngine } from '../../src/store/postgres/postgres-engine.ts'
+import type { Store } from '../../src/store/store.ts'
 import { openHoldfast } from './database/open-holdfast.ts'
 
 /** With this schema, the SQL of a test can use the same table names on PostgreSQL and on SQLite. */

@@ -1,9 +1,9 @@
 /** Stores without `holdfast()`, for tests whose subject is the store or one of the engines on it. */
-import { createStore, type StoreOptions } from '../../packages/holdfast/src/store/create-store.ts'
-import type { PgPoolLike } from '../../packages/holdfast/src/store/postgres/postgres-client.ts'
-import { PostgresEngine } from '../../packages/holdfast/src/store/postgres/postgres-engine.ts'
-import { SqliteEngine, type SqliteOptions } from '../../packages/holdfast/src/store/sqlite/sqlite-engine.ts'
-import type { Store } from '../../packages/holdfast/src/store/store.ts'
+import { createStore, type StoreOptions } from '../../src/store/create-store.ts'
+import type { PgPoolLike } from '../../src/store/postgres/postgres-client.ts'
+import { PostgresEngine } from '../../src/store/postgres/postgres-engine.ts'
+import { SqliteEngine, type SqliteOptions } from '../../src/store/sqlite/sqlite-engine.ts'
+import type { Store } from '../../src/store/store.ts'
 
 export function postgres(
   pool: PgPoolLike,

@@ -1,5 +1,5 @@
-import { migrations } from '../../packages/holdfast/src/migrations/index.ts'
-import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { migrations } from '../../src/migrations/index.ts'
+import { migrate } from '../../src/store/migrations/migration-runner.ts'
 import type { Contents } from './database/sources.ts'
 import { createMigratedSqlite } from './database/sqlite-template.ts'
 import { tempFolder } from './files.ts'

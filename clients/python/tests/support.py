@@ -9,7 +9,7 @@ import pytest
 
 from holdfast_client import HoldfastError
 
-DIST = Path(__file__).parents[3] / "packages/holdfast/dist"
+DIST = Path(__file__).parents[3] / "dist"
 CLI = ["node", DIST / "cli/main.js"]
 TOKEN = "a token for the tests"
 

@@ -1,6 +1,6 @@
 import { fence } from '#support/on-store'
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import type { BaseUnderTest } from './fixture.ts'

@@ -1,9 +1,9 @@
-import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
-import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/acquire.ts'
-import { leaseEnd } from '../../../packages/holdfast/src/primitives/lease/heartbeat.ts'
-import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+import type { Clock } from '../../../src/core/time/clock.ts'
+import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
+import { leaseEnd } from '../../../src/primitives/lease/heartbeat.ts'
+import type { Lease } from '../../../src/primitives/lease/lease.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export interface BaseUnderTest {
   readonly store: Store

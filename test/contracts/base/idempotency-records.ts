@@ -2,12 +2,12 @@ import {
   storeRecordResult,
   writeIdempotencyRecord,
   writeIdempotencyRecords,
-} from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
-import { recordExpiry } from '../../../packages/holdfast/src/primitives/idempotency/tables.ts'
-import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
-import { Cleanup } from '../../../packages/holdfast/src/primitives/worker/expiry.ts'
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+} from '../../../src/primitives/idempotency/record.ts'
+import { recordExpiry } from '../../../src/primitives/idempotency/tables.ts'
+import type { Lease } from '../../../src/primitives/lease/lease.ts'
+import { Cleanup } from '../../../src/primitives/worker/expiry.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'

@@ -1,19 +1,13 @@
 /** Runs the lease primitives on their own. In the package, only consumers, sagas and relays run them. */
 import { LONG_WAIT_MS } from '#support/time/limits'
-import { type Logger, toLog } from '../../../packages/holdfast/src/core/diagnostics/log.ts'
-import type { HeldLease } from '../../../packages/holdfast/src/primitives/lease/held-lease.ts'
-import {
-  KeptLeases,
-  type KeptLeasesOptions,
-} from '../../../packages/holdfast/src/primitives/lease/keeper-loop.ts'
-import { type Lease, toLease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
-import { ownerInProcess, uniqueOwner } from '../../../packages/holdfast/src/primitives/lease/owner.ts'
-import { pollLeases } from '../../../packages/holdfast/src/primitives/lease/renew.ts'
-import {
-  type Background,
-  BackgroundPart,
-} from '../../../packages/holdfast/src/primitives/worker/background.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+import { type Logger, toLog } from '../../../src/core/diagnostics/log.ts'
+import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
+import { KeptLeases, type KeptLeasesOptions } from '../../../src/primitives/lease/keeper-loop.ts'
+import { type Lease, toLease } from '../../../src/primitives/lease/lease.ts'
+import { ownerInProcess, uniqueOwner } from '../../../src/primitives/lease/owner.ts'
+import { pollLeases } from '../../../src/primitives/lease/renew.ts'
+import { type Background, BackgroundPart } from '../../../src/primitives/worker/background.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export interface KeepLeasesOptions extends Partial<KeptLeasesOptions> {
   readonly scope: string

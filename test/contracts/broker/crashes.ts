@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import type { PublishResult } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { PublishResult } from '../../../src/messaging/broker/broker.ts'
 import type { BrokerFixture, BrokerServer } from './fixture.ts'
 import { byKey, firstsByKey, messages, randomTopic } from './messages.ts'
 import { publishAll, publishUntilStored } from './publish.ts'

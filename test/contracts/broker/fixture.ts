@@ -1,4 +1,4 @@
-import type { Broker } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Broker } from '../../../src/messaging/broker/broker.ts'
 
 /** A server that a test may kill and restart. It keeps its data. */
 export interface BrokerServer {

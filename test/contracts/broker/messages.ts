@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Message } from '../../../src/messaging/broker/broker.ts'
 
 export function messages(topic: string, count: number, keys: number): Message[] {
   return range(count).map((i) => ({ ...message(topic, `key-${i % keys}`), payload: JSON.stringify({ i }) }))

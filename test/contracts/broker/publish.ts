@@ -1,4 +1,4 @@
-import type { Broker, Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
 import { sleep, WAIT_MS } from './wait.ts'
 
 export async function publishAll(broker: Broker, batch: readonly Message[]): Promise<void> {

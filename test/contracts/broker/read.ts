@@ -1,10 +1,5 @@
-import type {
-  Broker,
-  Delivery,
-  Message,
-  Subscription,
-} from '../../../packages/holdfast/src/messaging/broker/broker.ts'
-import { partitionOf } from '../../../packages/holdfast/src/messaging/broker/partition.ts'
+import type { Broker, Delivery, Message, Subscription } from '../../../src/messaging/broker/broker.ts'
+import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { range } from './messages.ts'
 import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import type { Message } from '../../../packages/holdfast/src/messaging/broker/broker.ts'
+import type { Message } from '../../../src/messaging/broker/broker.ts'
 import type { BrokerFixture } from './fixture.ts'
 import { byKey, message, messages, randomTopic } from './messages.ts'
 import { publishAll } from './publish.ts'

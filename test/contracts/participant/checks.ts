@@ -1,6 +1,6 @@
 /** The contract of a participant, as checks that run against its HTTP endpoint. */
-import { systemClock } from '../../../packages/holdfast/src/core/time/clock.ts'
-import { STEP_HEADERS } from '../../../packages/holdfast/src/participant/http/wire.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
+import { STEP_HEADERS } from '../../../src/participant/http/wire.ts'
 import type { ConformanceClient, ConformanceResponse } from './client.ts'
 import {
   expectAccount,

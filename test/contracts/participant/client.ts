@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import { LONG_WAIT_MS } from '#support/time/limits'
-import { parseJsonOr } from '../../../packages/holdfast/src/core/validation/json.ts'
-import { STEP_HEADERS } from '../../../packages/holdfast/src/participant/http/wire.ts'
-import type { StepPhase } from '../../../packages/holdfast/src/participant/step.ts'
+import { parseJsonOr } from '../../../src/core/validation/json.ts'
+import { STEP_HEADERS } from '../../../src/participant/http/wire.ts'
+import type { StepPhase } from '../../../src/participant/step.ts'
 
 /** The state that the service under test stores for each account. See ../participant.ts. */
 export interface Account {

@@ -1,4 +1,4 @@
-import { canonicalJson } from '../../../packages/holdfast/src/core/validation/json.ts'
+import { canonicalJson } from '../../../src/core/validation/json.ts'
 import type { Account, ConformanceClient, ConformanceResponse } from './client.ts'
 
 export function expectSameJson(subject: string, got: unknown, want: unknown): void {

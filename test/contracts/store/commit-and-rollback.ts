@@ -1,5 +1,5 @@
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { BegunTransaction } from '../../../packages/holdfast/src/store/store.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { BegunTransaction } from '../../../src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

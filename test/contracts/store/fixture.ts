@@ -1,5 +1,5 @@
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import type { Store } from '../../../src/store/store.ts'
 
 export interface StoreUnderTest {
   readonly store: Store

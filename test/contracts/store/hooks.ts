@@ -1,5 +1,5 @@
-import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
-import type { Store } from '../../../packages/holdfast/src/store/store.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
+import type { Store } from '../../../src/store/store.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

@@ -1,4 +1,4 @@
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../packages/holdfast/src/core/errors/errors.ts'
+import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

@@ -1,5 +1,5 @@
-import { setFailpointHook } from '../../../packages/holdfast/src/core/diagnostics/failpoint.ts'
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreFixture } from './fixture.ts'

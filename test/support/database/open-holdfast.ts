@@ -1,11 +1,7 @@
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
-import {
-  assembleHoldfast,
-  HoldfastOptions,
-  resolveHoldfastOptions,
-} from '../../../packages/holdfast/src/api/holdfast.ts'
-import type { ConnectOptions } from '../../../packages/holdfast/src/api/open-url.ts'
-import { PostgresEngine } from '../../../packages/holdfast/src/store/postgres/postgres-engine.ts'
+import { assembleHoldfast, HoldfastOptions, resolveHoldfastOptions } from '../../../src/api/holdfast.ts'
+import type { ConnectOptions } from '../../../src/api/open-url.ts'
+import { PostgresEngine } from '../../../src/store/postgres/postgres-engine.ts'
 import { ReusableDatabase } from './reusable-database.ts'
 
 /** Does the same as `holdfast(url, options)`, but borrows the pool if tests take turns on that database. */

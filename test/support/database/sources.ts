@@ -4,9 +4,9 @@
  */
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { migrations } from '../../../packages/holdfast/src/migrations/index.ts'
-import { migrate } from '../../../packages/holdfast/src/store/migrations/migration-runner.ts'
-import { DEFAULT_SCHEMA } from '../../../packages/holdfast/src/store/migrations/private-schema.ts'
+import { migrations } from '../../../src/migrations/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
+import { DEFAULT_SCHEMA } from '../../../src/store/migrations/private-schema.ts'
 import { postgres } from '../store-engines.ts'
 
 /**

@@ -1,6 +1,6 @@
 /** Runs before each test file. Its hook runs after the file's own hooks. */
 import { afterAll, vi } from 'vitest'
-import { failpoints } from '../../../packages/holdfast/src/api/testing/failpoints.ts'
+import { failpoints } from '../../../src/api/testing/failpoints.ts'
 import '../sqlite.ts' // so that the library of `sqlite:FILE` does not depend on the order of the test files
 import { runFileCleanups } from './cleanups.ts'
 

@@ -11,7 +11,7 @@ import type { Plugin } from 'vitest/config'
 const root = fileURLToPath(new URL('../../..', import.meta.url))
 /** Vitest leaves the modules under node_modules to Node. */
 const CACHE = join(root, 'node_modules/.cache/holdfast-sources')
-const FOLDERS = ['holdfast', 'devtools'].map((name) => join(root, 'packages', name, 'src'))
+const FOLDERS = ['src', 'devtools/src'].map((folder) => join(root, folder))
 
 /** Maps each entry point, such as `holdfast/lock`, to its source file, as in tsconfig.json. */
 type EntryPoints = Readonly<Record<string, [string]>>

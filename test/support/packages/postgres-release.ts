@@ -5,7 +5,7 @@ import {
   type PostgresBinaries,
   packagedPostgres,
   packageIn,
-} from '../../../packages/devtools/src/postgres/binaries.ts'
+} from '../../../devtools/src/postgres/binaries.ts'
 import { cachedPackage } from './cached-package.ts'
 import { condaPrograms } from './conda-programs.ts'
 

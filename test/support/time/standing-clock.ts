@@ -1,8 +1,8 @@
 import { onTestFinished, vi } from 'vitest'
-import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
-import { postgresDialect } from '../../../packages/holdfast/src/store/postgres/postgres-dialect.ts'
-import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
-import { sqliteDialect } from '../../../packages/holdfast/src/store/sqlite/sqlite-dialect.ts'
+import type { Clock } from '../../../src/core/time/clock.ts'
+import { postgresDialect } from '../../../src/store/postgres/postgres-dialect.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
+import { sqliteDialect } from '../../../src/store/sqlite/sqlite-dialect.ts'
 import { manualClock } from '../manual-clock.ts'
 
 const TICK_MS = 10

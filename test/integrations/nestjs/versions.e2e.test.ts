@@ -1,0 +1,37 @@
+import { spawnSync } from 'node:child_process'
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, it } from 'vitest'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { cachedPackage } from '#support/packages/cached-package'
+
+const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+
+const PROGRAM = `
+import { NestFactory } from '@nestjs/core'
+import { holdfast, silentLog } from 'holdfast'
+import { HoldfastModule } from 'holdfast/nestjs'
+
+const hf = holdfast('sqlite:app.db', { log: { ...silentLog, warn: (message) => console.log(message) } })
+await hf.migrate()
+const root = { module: class App {}, imports: [HoldfastModule.forRoot({ hf })] }
+await (await NestFactory.createApplicationContext(root, { logger: false })).close()`
+
+it.each([
+  [10, [expect.stringMatching(/NestJS 10.*providers are destroyed.*health check.*NestJS 11/)]],
+  [11, []],
+])('warns once on NestJS 10, and not on a later version (%i)', (major, warnings) => {
+  using folder = tempFolder('nestjs')
+  for (const name of ['dist', 'package.json'])
+    cpSync(join(root, name), folder.file(`node_modules/holdfast/${name}`), { recursive: true })
+  for (const name of [...Object.keys(dependencies), 'libsql'])
+    symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
+  mkdirSync(folder.file('node_modules/@nestjs'))
+  const core = major === 10 ? cachedPackage('@nestjs/core', '10') : join(root, 'node_modules/@nestjs/core')
+  symlinkSync(core, folder.file('node_modules/@nestjs/core'))
+  writeFileSync(folder.file('main.mjs'), PROGRAM)
+  const run = spawnSync(process.execPath, ['main.mjs'], { cwd: folder.path, encoding: 'utf8' })
+  expect(run.status, run.stderr).toBe(0)
+  expect(run.stdout.split('\n').filter(Boolean)).toEqual(warnings)
+})

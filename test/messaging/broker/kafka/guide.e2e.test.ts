@@ -1,0 +1,10 @@
+/** @module-tag slow */
+import { it } from 'vitest'
+import { followGuide } from '../../../system/docs/follow-guide.ts'
+import { describeKafka, hostOf } from './cluster.ts'
+
+await describeKafka('the Kafka guide', {}, ({ url }) => {
+  const packages = ['libsql', 'zod', '@platformatic/kafka']
+  it('prints the output that it shows', () =>
+    followGuide({ page: 'brokers/kafka', packages, env: { KAFKA_BROKERS: hostOf(url) } }))
+})

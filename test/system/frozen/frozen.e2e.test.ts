@@ -1,0 +1,122 @@
+/** Every version must finish the work that released versions have left. Never edit a dump, or make it again. */
+
+import { readdirSync, readFileSync } from 'node:fs'
+import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { createLocks, fence } from 'holdfast/lock'
+import { advance } from 'holdfast/testing'
+import { expect, it, onTestFinished } from 'vitest'
+import { tempFolder } from '#support/files'
+import { freshPool } from '#support/postgres'
+import { openSqlite } from '#support/sqlite'
+import manifest from '../../../package.json' with { type: 'json' }
+import { holdfast as command } from '../../cli/run.ts'
+import { DAY_MS, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
+
+const dumps = readdirSync(new URL('dumps', import.meta.url))
+const EVENTS = 'handled dead parked behind unsent delayed later'.split(' ')
+const SHIPPED = 'completed sleeping parent waiting signalled asking retrying delayed crashed new'.split(' ')
+const RELEASED = ['cancelled', 'compensating', 'stuck']
+const TRANSFERRED = ['finished', 'decided', 'later']
+
+/** Returns the URL of a new database with the contents of the dump. */
+async function restore(dump: string): Promise<string> {
+  const text = readFileSync(new URL(`dumps/${dump}`, import.meta.url), 'utf8')
+  if (dump.endsWith('.postgres.sql')) {
+    const database = await freshPool()
+    onTestFinished(() => database.drop())
+    await database.pool.query(text)
+    return database.url
+  }
+  const folder = tempFolder('frozen')
+  onTestFinished(() => folder.remove())
+  const database = openSqlite(folder.file('db'))
+  database.exec(text)
+  database.close()
+  return `sqlite:${folder.file('db')}`
+}
+
+/** Recovery must commit the branch that has a decision, and roll back the other. */
+async function recoverTransfers(hf: Holdfast<OwnTransaction>, url: string): Promise<void> {
+  const bank = holdfast(url, OPTIONS)
+  onTestFinished(() => bank.close())
+  const { twoPhase, transfer } = openTransfers(hf, bank)
+  expect((await twoPhase.prepared()).branches).toHaveLength(2)
+  await twoPhase.recover({ inDoubtTimeoutMs: 0 })
+  expect((await twoPhase.prepared()).branches).toEqual([])
+  expect(await twoPhase.recover()).toMatchObject({ lost: [] })
+  expect(await twoPhase.decisions({ finished: false })).toEqual([])
+  await transfer('later')
+}
+
+it.each(['postgres', 'sqlite'])('has a dump of this version on %s', (dialect) => {
+  expect(dumps).toContain(`${manifest.version}.${dialect}.sql`)
+})
+
+it.each(dumps)('migrates %s and finishes its work', async (dump) => finishWork(dump, await restore(dump)))
+
+it.each(dumps.filter((dump) => dump.endsWith('.sqlite.sql')))(
+  'imports %s into PostgreSQL and finishes its work',
+  async (dump) => {
+    const file = await restore(dump)
+    const { url, pool, drop } = await freshPool()
+    onTestFinished(drop)
+    const old = holdfast(file, OPTIONS)
+    onTestFinished(() => old.close())
+    await old.migrate()
+    expect(await command(['store', 'import', file, '--store', url])).toMatchObject({ code: 0 })
+    await pool.query('create table effect (what text, detail text)')
+    for (const { what, detail } of await old.transaction((tx) => tx.query('select * from effect')))
+      await pool.query('insert into effect values ($1, $2)', [what, detail])
+    await finishWork(dump, url)
+  },
+)
+
+async function finishWork(dump: string, url: string): Promise<void> {
+  const hf = holdfast(url, OPTIONS)
+  onTestFinished(() => hf.close())
+  await hf.migrate()
+  const hasTransfers = dump.endsWith('.postgres.sql')
+  if (hasTransfers) await recoverTransfers(hf, url)
+  const calls = new Map<string, string | undefined>()
+  const shop = openShop(hf, (what, key) => void calls.set(what, key))
+  const before = new Map((await shop.effects()).map(({ what, detail }) => [what, detail]))
+  const given = JSON.parse(before.get('given') as string)
+
+  expect(await shop.request()).toEqual(RECEIPT)
+  await shop.publish('handled')
+  await shop.publish('later', 'parked')
+  await shop.checkout.start(hf, 'completed', { id: 'completed' })
+  await shop.checkout.get('waiting').signal('approved', null)
+  await shop.reply(before.get('asking cook') as string)
+  const [admin, operator] = [createAdmin(hf), { actor: 'ada' }]
+  await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, operator)
+  await admin.run({ action: 'work.retry', filter: { state: 'stuck' } }, operator)
+  await advance(hf.worker([...shop.work, shop.mail]), 2 * DAY_MS)
+
+  const effects = (await shop.effects()).map(({ what }) => what)
+  expect(effects).toContain('report')
+  expect(effects.filter((what) => what !== 'report').sort()).toEqual(
+    [
+      ...['given', 'request', 'index last', 'asking cook', 'cancelled cook', 'cancelled withdraw'],
+      ...(hasTransfers ? TRANSFERRED : []).flatMap((id) => [`transfer ${id} credit`, `transfer ${id} debit`]),
+      ...EVENTS.flatMap((name) => [`billing ${name}`, `mail ${name}`]),
+      ...SHIPPED.flatMap((id) => [`${id} reserve`, `${id} ship`]),
+      ...RELEASED.flatMap((id) => [`${id} reserve`, `${id} release`]),
+    ].sort(),
+  )
+  const ofOneKey = ['parked', 'behind', 'unsent', 'later'].map((name) => `billing ${name}`)
+  expect([...calls.keys()].filter((what) => ofOneKey.includes(what))).toEqual(ofOneKey)
+  expect(calls.get('crashed charge')).toBe(given.key)
+  for (const id of SHIPPED) expect(await shop.checkout.get(id).result()).toEqual(RECEIPT)
+
+  expect(shop.ids.decode(await shop.ids.next()).sequence).toBeGreaterThan(
+    shop.ids.decode(BigInt(given.id)).sequence,
+  )
+  await using lock = await createLocks(hf).acquire('import')
+  expect(lock.token).toBeGreaterThan(BigInt(given.token))
+  await hf.transaction((tx) => fence(hf, tx, lock))
+  expect((await shop.replica.get('cart', 'ada')).values).toEqual(['soup'])
+  await hf.transaction((tx) => shop.replica.put(tx, 'cart', 'ada', 'curry', { context: given.context }))
+  expect((await shop.replica.get('cart', 'ada')).values).toEqual(['curry'])
+}
