@@ -7,7 +7,7 @@
 import { consumerIdSql } from '../messaging/consumer-id-sql.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
-import { IS_TIMED, inIndex } from '../work/rows/tables.ts'
+import { IS_TIMED, inIndex } from '../work/rows/conditions.ts'
 import type { Backlog } from './model.ts'
 import { capped } from './paging/reader.ts'
 

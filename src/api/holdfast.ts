@@ -237,7 +237,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * application uses another role, grant its permissions afterwards. To migrate with your own tool, use
    * `migrationSql` from `holdfast/admin`.
    *
-   * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version
+   * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version, or too old to upgrade
    * @example
    * ```ts
    * await hf.migrate()
@@ -373,6 +373,8 @@ export function assembleHoldfast<Tx>(
       await migrate(store, migrations, ({ state, ...fields }) => {
         if (state === 'blocked')
           log.warn('another session holds a lock that the migration needs; retrying', fields)
+        else if (state === 'left')
+          log.warn('cannot build an index without the pool option; run "holdfast migrate"', fields)
         else log[state === 'started' ? 'debug' : 'info']('migrating', fields)
       })
       await requireSchema(store)

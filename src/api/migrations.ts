@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { flag, resolveOptions } from '../core/validation/option-schemas.ts'
 import { migrations } from '../migrations/index.ts'
-import { printMigrations } from '../store/migrations/migration-sql.ts'
+import { printMigrations } from '../store/migrations/print-migrations.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 const Options = v.object({ outsideTransaction: v.optional(flag, false) })
@@ -10,8 +10,8 @@ const Options = v.object({ outsideTransaction: v.optional(flag, false) })
  * Returns the SQL of `hf.migrate()`, for teams with their own migration tool. Run it in one transaction.
  *
  * The SQL upgrades a database from any schema version, and does nothing if it runs again. The call uses no I/O.
- * With `outsideTransaction`, it returns the steps that cannot run in a transaction, such as `create index
- * concurrently`, or an empty string. Run those afterwards, one statement at a time.
+ * With `outsideTransaction`, it returns the statements that build the indexes of large tables concurrently, which
+ * are none on SQLite. Run those afterwards, one statement at a time.
  *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @example

@@ -13,13 +13,13 @@ import {
   resolveOptions,
   storedName,
 } from '../core/validation/option-schemas.ts'
+import { RECORD_RETENTION_MS } from '../primitives/idempotency/expiry.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import {
   ERASED_RESULT,
   IDEMPOTENCY_RECORD_KEY_MAX,
   ONCE_SCOPES,
 } from '../primitives/idempotency/record-key.ts'
-import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
 import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, Store, TransactionOptions } from '../store/store.ts'

@@ -1,6 +1,7 @@
 import { migrations } from '../migrations/index.ts'
-import { buildDdl, namesOf } from '../store/migrations/ddl.ts'
-import { compileSql, sql } from '../store/sql/sql.ts'
+import { tableNames } from '../store/migrations/migration.ts'
+import { quotedName } from '../store/migrations/names.ts'
+import { sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
 import { tablesOf } from '../store/transaction/citus-placement.ts'
 import { findSchemaVersion } from '../store/transaction/schema-check.ts'
@@ -9,13 +10,7 @@ import { findSchemaVersion } from '../store/transaction/schema-check.ts'
 export async function findDroppedTables(store: Store): Promise<string[]> {
   // Tables of another version may have other names.
   if ((await findSchemaVersion(store)).state !== 'current') return []
-  const names = new Set<string>()
-  const table = (name: string): string => {
-    names.add(name)
-    return name
-  }
-  for (const { statements } of migrations) buildDdl(store, statements, { ...namesOf(store), table })
-  return (await missingTables(store, [...names])).map(
+  return (await missingTables(store, tableNames(store, migrations))).map(
     (name) => `${name} is missing, although the database was migrated`,
   )
 }
@@ -39,7 +34,7 @@ async function missingTables(store: Store, names: readonly string[]): Promise<st
     const present = new Set(rows.map((row) => row.name))
     return names.map((name) => store.tableName(name)).filter((name) => !present.has(name))
   }
-  const quoted = names.map((name) => compileSql(store.table(name), store.dialect).text)
+  const quoted = names.map((name) => quotedName(store, name))
   const rows = await store.read<{ at: number }>(sql`
     select at::integer as at
     from unnest(${quoted}::text[]) with ordinality as t (name, at)

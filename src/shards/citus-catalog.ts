@@ -9,7 +9,7 @@
  */
 
 import { createAnchorsSql, withCitusSettings } from '../store/migrations/citus-sql.ts'
-import { quoteBody } from '../store/migrations/ddl.ts'
+import { quoteBody } from '../store/migrations/names.ts'
 import { literal, type Sql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
 

@@ -62,7 +62,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
     const { findings, ok } = json()
     expect(ok).toBe(true)
     expect(findings.filter((f: { level: string }) => f.level === 'problem')).toEqual([])
-    expect(findings).toContainEqual({ check: 'schema', level: 'ok', found: 'schema version 1 of 1' })
+    expect(findings).toContainEqual({ check: 'schema', level: 'ok', found: 'schema version 2 of 2' })
   })
 
   it('status shows an empty store', async () => {

@@ -3,48 +3,74 @@
  * recorded file: docs/contributing/migrations.md.
  */
 
-import { readdirSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { openSqlite } from '#support/sqlite'
-import { postgres, sqlite } from '#support/store-engines'
+import { ALL_PARTITIONS } from '../../src/messaging/outbox/partitions.ts'
+import { eraOfQueue, MOVE_MAX, READ_BYTES_MAX } from '../../src/messaging/queue/step-function.ts'
 import { migrations } from '../../src/migrations/index.ts'
-import { printMigrations } from '../../src/store/migrations/migration-sql.ts'
+import { AHEAD_MS } from '../../src/primitives/worker/due-floor.ts'
+import { LEAF_SHIFT, SUM_MASK } from '../../src/replication/replica/sums/bits.ts'
+import { CHANNEL, NOTICE_BYTES_MAX } from '../../src/store/notifications.ts'
 import { SCHEMA_VERSION } from '../../src/store/transaction/schema-check.ts'
+import { REFUSED_CALL, TAKES_STARTS, WORK_EXPIRES } from '../../src/work/rows/conditions.ts'
+import { WORK_ID_LENGTH_MAX } from '../../src/work/rows/rows.ts'
+import { MAX_INPUT_BYTES } from '../../src/work/rows/value.ts'
 
-const never = (): never => {
-  throw new Error('does not connect')
-}
-const versions = [postgres({ connect: never }), sqlite({ open: never })].flatMap((store) =>
-  migrations.map((migration) => ({
-    file: `${migration.version}.${store.dialect.name}.sql`,
-    text: printMigrations(store, [migration]),
-  })),
+const FOLDER = new URL('../../src/migrations/', import.meta.url)
+
+/** Each file is the script that a release has printed for tables without a schema. */
+it.each(readdirSync(new URL('versions', import.meta.url)))(
+  'has the statements that were released in %s',
+  (file) => {
+    const [version, dialect] = file.split('.') as [string, 'postgres' | 'sqlite']
+    const released = readFileSync(new URL(`versions/${file}`, import.meta.url), 'utf8').replaceAll(
+      '--> statement-breakpoint\n',
+      '',
+    )
+    const statements = migrations[Number(version) - 1]?.[dialect] ?? []
+    const unqualified = statements.map((text) =>
+      text.replaceAll('@schema@.', '').replace(' set search_path = pg_catalog, pg_temp', ''),
+    )
+    expect(released).toContain(`${unqualified.join(';\n')};\n`)
+    // Neither the first statement nor the last is missing.
+    const rest = released.replace(unqualified.join(';\n'), '')
+    expect(rest.match(/create (table|index|trigger) .*"holdfast_\w+"/g)).toEqual([
+      'create table if not exists "holdfast_schema"',
+    ])
+  },
 )
 
-it.each(versions)('the migration SQL still matches the snapshot $file', async ({ file, text }) => {
-  await expect(text).toMatchFileSnapshot(`versions/${file}`)
-})
-
-it('a migration exists for every snapshot, and for every schema version up to the current one', () => {
-  const recorded = readdirSync(new URL('versions', import.meta.url))
-  expect(versions.map(({ file }) => file)).toEqual(expect.arrayContaining(recorded))
+it('has a migration for every schema version up to the current one', () => {
   expect(migrations.map(({ version }) => version)).toEqual(
     Array.from({ length: SCHEMA_VERSION }, (_, i) => i + 1),
   )
 })
 
-it('prints SQL that brings SQLite from each version to the same tables, even if it runs twice', () => {
-  const upTo = (version: number) => printMigrations(sqlite({ open: never }), migrations.slice(0, version))
-  const after = (...applied: number[]) => {
-    const database = openSqlite(':memory:')
-    for (const version of applied) database.exec(upTo(version))
-    const found = [
-      'sql from sqlite_master order by name',
-      'id, version, readable_from, length(store_id) from holdfast_schema',
-    ].map((rows) => database.prepare(`select ${rows}`).all())
-    database.close()
-    return found
-  }
-  for (let from = 0; from <= SCHEMA_VERSION; from++)
-    expect(after(from, SCHEMA_VERSION, SCHEMA_VERSION)).toEqual(after(SCHEMA_VERSION))
+it('has one file for each version and database, which depends on nothing', () => {
+  const files = readdirSync(FOLDER).filter((file) => file !== 'index.ts')
+  expect(files.sort()).toEqual(
+    migrations.flatMap(({ version }) => [`${version}.postgres.ts`, `${version}.sqlite.ts`]),
+  )
+  for (const file of files) expect(readFileSync(new URL(file, FOLDER), 'utf8')).not.toMatch(/^import |\$\{/m)
+})
+
+/** To change one of these, replace the function or the index in a new version, and keep old processes working. */
+it.each([
+  ALL_PARTITIONS.postgres,
+  eraOfQueue('@schema@."holdfast_queue_pending"'),
+  `moved >= ${MOVE_MAX.messages} or moved_bytes >= ${MOVE_MAX.bytes}`,
+  `bytes_before < ${READ_BYTES_MAX}`,
+  `now_ms + ${AHEAD_MS} end`,
+  `pg_notify('${CHANNEL}'`,
+  `length(notice) <= ${NOTICE_BYTES_MAX}`,
+  `key_hash >> ${LEAF_SHIFT}`,
+  `digest & ${SUM_MASK}`,
+  `errcode = '${REFUSED_CALL.stale}'`,
+  `errcode = '${REFUSED_CALL.conflict}'`,
+  TAKES_STARTS,
+  WORK_EXPIRES,
+  `length(id) between 1 and ${WORK_ID_LENGTH_MAX}`,
+  `octet_length(input) <= ${MAX_INPUT_BYTES}`,
+])('agrees with the code on %s', (text) => {
+  expect(migrations.flatMap((migration) => migration.postgres).join('\n')).toContain(text)
 })

@@ -21,7 +21,7 @@ from alembic.operations import Operations
 from support import CLI, raises
 
 from holdfast_client import Event, alembic, check_fence, handle, migrate, publish
-from holdfast_client._migrate import SCHEMA_VERSION, definitions
+from holdfast_client._schema import SCHEMA_VERSION, definitions
 from holdfast_client.django import migrations
 
 CATALOG = {
@@ -124,7 +124,7 @@ def test_writes_nothing_to_tables_that_are_too_new(driver, tmp_path):
     with empty(driver, tmp_path) as (place, _), connect(driver, place) as db:
         migrate(db)
         prefix = "holdfast." if driver == "psycopg" else ""
-        db.execute(f"update {prefix}holdfast_schema set version = 2, readable_from = 2")
+        db.execute(f"update {prefix}holdfast_schema set version = 99, readable_from = 99")
         for write in (
             lambda: publish(db, "t", "e", 1, key="k"),
             lambda: handle(db, Event("t", "e", 1, "m"), print, consumer="c"),

@@ -75,12 +75,19 @@ const SCHEDULE_PREFIX = 'schedule '
  */
 async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
   if (workKey === undefined) return []
+  const schedules = tx.store.table('work_schedule')
+  // A store can have a schedule for each customer, so `kinds` skips through an index instead of reading them all.
   const rows = await tx.query<{ name: string }>(sql`
-    select name
-    from ${tx.store.table('work_schedule')}
-    where is_declared = 0
-      and (work_key = ${workKey} or name = work_name || '/' || ${workKey})
-    order by name`)
+    with recursive kinds (kind) as (
+      select min(work_name) from ${schedules}
+      union all
+      select (select min(work_name) from ${schedules} where work_name > kind) from kinds where kind is not null
+    ), selected as (
+      select name, is_declared from ${schedules} where work_key = ${workKey}
+      union
+      select name, is_declared from kinds join ${schedules} on name = kind || '/' || ${workKey} and work_name = kind
+    )
+    select name from selected where is_declared = 0 order by name`)
   return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
 }
 

@@ -16,9 +16,9 @@ import { readRejectedConsumers, takeOver } from '../../messaging/inbox/takeover.
 import type { GroupName } from '../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { IS_IN_FLIGHT, NOT_PARKED } from '../../work/rows/conditions.ts'
 import { liveRunnersFrom } from '../../work/rows/holders.ts'
 import { type EndedItem, removeWork } from '../../work/rows/removal.ts'
-import { IS_IN_FLIGHT, NOT_PARKED } from '../../work/rows/tables.ts'
 import {
   hasOpenRun,
   liveRunners,

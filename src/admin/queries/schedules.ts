@@ -1,5 +1,5 @@
 import { sql } from '../../store/sql/sql.ts'
-import { IS_ARMED } from '../../work/rows/tables.ts'
+import { IS_ARMED } from '../../work/rows/conditions.ts'
 import { parseRunId, type ScheduleRow, selectSchedules } from '../../work/schedules/schedule-rows.ts'
 import { nextTick } from '../../work/schedules/ticks.ts'
 import type { ScheduleQuery, ScheduleView } from '../model.ts'

@@ -1,9 +1,9 @@
 /** Counts items by name and state. The cost does not grow with the number of items, so a large count is capped. */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'
+import { IS_TIMED, inIndex } from '../../work/rows/conditions.ts'
 import { currentState, statesOf } from '../../work/rows/current-state.ts'
 import { hasEnded } from '../../work/rows/states.ts'
-import { IS_TIMED, inIndex } from '../../work/rows/tables.ts'
 import type { Groups, Overview, WorkGroup, WorkState } from '../model.ts'
 import { countGroups, type Group, type Grouping, keyRows, mergeGroups, totalOf } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX, capped } from '../paging/reader.ts'

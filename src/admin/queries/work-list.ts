@@ -1,10 +1,10 @@
 /** Lists work items, using the `work_state` index, which has one range for each stored state and name. */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'
+import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../work/rows/conditions.ts'
 import { currentState, currentWait, statesOf } from '../../work/rows/current-state.ts'
 import { scopeOf } from '../../work/rows/rows.ts'
 import { WORK_STATES } from '../../work/rows/states.ts'
-import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../work/rows/tables.ts'
 import { NOUNS } from '../model/kinds.ts'
 import type { ListedWork, Page, Warning, WorkGroup, WorkSelection, WorkState, WorkSummary } from '../model.ts'
 import { headlineSql, limited, toContent } from '../paging/content.ts'

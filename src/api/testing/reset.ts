@@ -7,7 +7,9 @@ import { migrations } from '../../migrations/index.ts'
 import { DRAINED } from '../../primitives/lease/drained.ts'
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
-import { recordVersionSql, tableNames } from '../../store/migrations/migration-sql.ts'
+import { tableNames } from '../../store/migrations/migration.ts'
+import { migrate } from '../../store/migrations/migration-runner.ts'
+import { recordVersionSql } from '../../store/migrations/migration-sql.ts'
 import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -57,11 +59,13 @@ export async function reset(hf: AnyHoldfast, options: ResetOptions): Promise<voi
     async (tx) => {
       await refuseWorkers(tx)
       for (const statement of deletions(store)) await tx.execute(statement)
-      for (const migration of version.isEmptied ? migrations : [])
-        await tx.execute(recordVersionSql(store, migration))
+      for (const first of version.isEmptied ? migrations.slice(0, 1) : [])
+        await tx.execute(recordVersionSql(store, first))
     },
     { mayLackTables: true },
   )
+  // Emptied tables can have any version, so the later migrations run again.
+  if (version.isEmptied) await migrate(store, migrations)
   undoAdvance(store)
 }
 

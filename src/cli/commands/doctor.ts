@@ -1,5 +1,6 @@
 import { readUnattended } from '../../admin/queries/unattended.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { findSchemaVersion } from '../../store/transaction/schema-check.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
@@ -85,6 +86,8 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   const { store } = opened
   // Query the store before the raw pool, because the store has clearer errors for a failed connection.
   const schema = [...(await judgeSchema(store)), ...(await judgeIdentity(opened))]
+  // The other checks read columns that older tables may lack.
+  if ((await findSchemaVersion(store)).state === 'older') return schema
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const work = judgeWork(await readWorkFacts(store))

@@ -1,7 +1,7 @@
 import { printAge } from '../../core/text/print-age.ts'
 import { migrations } from '../../migrations/index.ts'
 import { type MigrationProgress, migrate, pendingSteps } from '../../store/migrations/migration-runner.ts'
-import { printMigrations } from '../../store/migrations/migration-sql.ts'
+import { printMigrations } from '../../store/migrations/print-migrations.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation } from '../command.ts'
 import { withEveryStore } from '../every-store.ts'
@@ -88,6 +88,7 @@ function printProgress({ io }: Invocation, { step, state, elapsedMs }: Migration
     started: 'started',
     running: `running for ${printAge(elapsedMs)}`,
     blocked: `blocked by a lock of another session for ${printAge(elapsedMs)}; retrying`,
+    left: 'left unfinished',
   }
   if (state !== 'started' || io.columns !== undefined) io.err(terminalText([`${step}: ${text[state]}`], io))
 }

@@ -1,3 +1,4 @@
+import { PRERELEASE_TABLES } from '../../core/errors/error-table.ts'
 import { migrations } from '../../migrations/index.ts'
 import { pendingSteps } from '../../store/migrations/migration-runner.ts'
 import type { Store } from '../../store/store.ts'
@@ -27,10 +28,12 @@ function judgeVersion({
   needed,
   state,
   isHidden,
+  isPrerelease,
   problem: reason = '',
 }: SchemaVersion): DoctorFinding {
   const check = 'schema'
   const seen = `schema version ${found} of ${needed}`
+  if (isPrerelease) return problem(check, seen, PRERELEASE_TABLES)
   switch (state) {
     case 'current':
       return ok(check, seen)

@@ -2,7 +2,7 @@ import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { readMembership } from '../../replication/replica/members.ts'
 import { countWrongSums } from '../../replication/replica/sums/stored-sums.ts'
-import { namesOf } from '../../store/migrations/ddl.ts'
+import { quotedName } from '../../store/migrations/names.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
@@ -16,7 +16,7 @@ export async function judgeReplicaSums(store: Store): Promise<DoctorFinding[]> {
     if (wrong === 0) return [ok(CHECK, "the replica's checksums agree with its records")]
     const remedy =
       'exchanges can miss records; to have the checksums computed again, run: ' +
-      `delete from ${namesOf(store).table('replica_sum')};`
+      `delete from ${quotedName(store, 'replica_sum')};`
     return [problem(CHECK, `${wrong} of the replica's checksums disagree with its records`, remedy)]
   } catch (error) {
     if (!isHoldfastError(error)) throw error

@@ -1,5 +1,5 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { namesOf } from '../../store/migrations/ddl.ts'
+import { quotedName } from '../../store/migrations/names.ts'
 import { literal } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
@@ -12,7 +12,7 @@ const SEQUENCES = [
 
 /** Finds PostgreSQL sequences that are behind their rows, which happens after logical replication. */
 export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
-  const { nameOf } = namesOf(store)
+  const nameOf = (name: string): string => quotedName(store, name)
   const findings: DoctorFinding[] = []
   for (const { name, column, tables } of SEQUENCES) {
     const highest = `greatest(${tables.map((table) => `(select max(${column}) from ${nameOf(table)})`).join(', ')})`

@@ -1,7 +1,7 @@
 /** Copies one table from SQLite to PostgreSQL. The columns come from the catalogs, so a migration needs no change here. */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { namesOf } from '../../store/migrations/ddl.ts'
+import { quotedName } from '../../store/migrations/names.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 
@@ -36,7 +36,7 @@ export async function readTargetTypes(tx: Transaction, name: string): Promise<Ma
   const rows = await tx.query<{ name: string; type: string }>(sql`
     select attname::text as name, format_type(atttypid, atttypmod) as type
     from pg_attribute
-    where attrelid = to_regclass(${namesOf(tx.store).table(name)})
+    where attrelid = to_regclass(${quotedName(tx.store, name)})
       and attnum > 0
       and not attisdropped
       and attgenerated = ''`)

@@ -18,8 +18,8 @@ import { readDatabase } from '../../admin/queries/database.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { plural } from '../../core/text/plural.ts'
 import { migrations } from '../../migrations/index.ts'
+import { tableNames } from '../../store/migrations/migration.ts'
 import { liftServerLimits, migrate } from '../../store/migrations/migration-runner.ts'
-import { tableNames } from '../../store/migrations/migration-sql.ts'
 import {
   type ImportTarget,
   listFileTables,

@@ -117,6 +117,11 @@ const generalErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+/** The printed SQL of the migrations raises this message too. */
+export const PRERELEASE_TABLES =
+  'the Holdfast tables are older than release 0.1.0, and cannot be upgraded; finish their work with the code that ' +
+  'created them, then drop them and migrate again'
+
 const storeErrors = {
   SERIALIZATION_FAILURE: {
     outcome: 'not-applied',
@@ -276,13 +281,16 @@ const storeErrors = {
       needed,
       isEmptied,
       isHidden,
+      isPrerelease,
     }: {
       readonly table?: string
       readonly found: number
       readonly needed?: number
       readonly isEmptied?: boolean
       readonly isHidden?: boolean
+      readonly isPrerelease?: boolean
     }) => {
+      if (isPrerelease) return PRERELEASE_TABLES
       if (isHidden)
         return `row-level security hides the rows of Holdfast's tables from this role; disable it on those tables, which "holdfast doctor" lists`
       if (isEmptied)

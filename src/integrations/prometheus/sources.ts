@@ -13,7 +13,7 @@ import { readBrokerConsumers } from '../../messaging/inbox/consumer-life-cycle.t
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
-import { inIndex } from '../../work/rows/tables.ts'
+import { inIndex } from '../../work/rows/conditions.ts'
 import type { Labels } from './series.ts'
 
 export interface Gauge {

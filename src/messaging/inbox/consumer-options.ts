@@ -9,7 +9,7 @@ import {
   oneOf,
   privateOption,
 } from '../../core/validation/option-schemas.ts'
-import { RECORD_RETENTION_MS } from '../../primitives/idempotency/tables.ts'
+import { RECORD_RETENTION_MS } from '../../primitives/idempotency/expiry.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
 import type { BegunTransaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'

@@ -3,7 +3,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 import { withExponents } from '../bigint-json.ts'
 import { partitionOf } from '../broker/partition.ts'
-import { OUTBOX_PARTITIONS } from './tables.ts'
+import { OUTBOX_PARTITIONS } from './partitions.ts'
 
 export interface OutboxOptions {
   /** Distinguishes several outboxes in one store. */

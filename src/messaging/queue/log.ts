@@ -1,6 +1,6 @@
 /**
- * The statements that append messages to the queue's log, and that add and delete consumer groups. tables.ts
- * explains the locks.
+ * The statements that append messages to the queue's log, and that add and delete consumer groups. The migrations
+ * explain the locks.
  */
 
 import { randomInt } from 'node:crypto'
@@ -12,7 +12,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
-import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../outbox/partitions.ts'
 import { serverChanged } from './origin-verifier.ts'
 import { retentionOf } from './retention-header.ts'
 

@@ -19,19 +19,19 @@ import type { Life } from '../../primitives/worker/background.ts'
 import { DueFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
 import { batchPauseMs } from '../../store/engine/own-callback.ts'
-import { namesOf } from '../../store/migrations/ddl.ts'
+import { quotedName } from '../../store/migrations/names.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LocalRelay } from '../local-relays.ts'
 import { listenForCommits, QUEUE_NOTICE } from '../outbox/announcements.ts'
+import { OUTBOX_PARTITIONS } from '../outbox/partitions.ts'
 import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
-import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
-import { eraOfQueue } from './functions.ts'
 import { otherRoute } from './route.ts'
 import { type LogRow, needsStep, type StepRequest, step } from './step.ts'
+import { eraOfQueue } from './step-function.ts'
 import {
   type BegunStep,
   type LoopRole,
@@ -295,7 +295,7 @@ export class QueueLoop implements LocalRelay {
     // acknowledgment must not be stored there. The loop's next check for lost commits restarts the reads.
     const onSameServer =
       store.dialect.name === 'postgres'
-        ? sql` and ${sql.raw(eraOfQueue(namesOf(store).nameOf('queue_pending')))} = ${this.#era ?? ''}`
+        ? sql` and ${sql.raw(eraOfQueue(quotedName(store, 'queue_pending')))} = ${this.#era ?? ''}`
         : sql``
     const stored = this.#acknowledging.then(async () => {
       if (rows.length === 0) return

@@ -29,9 +29,9 @@ export function retentionOf(headers: Readonly<Record<string, string>>): EventRet
 
 const SQLITE_HEADER = `(case when json_valid(headers) then headers ->> '$."${RETENTION_HEADER}"' end)`
 
-/** Reads `maxRetentionMs` from the column `headers`, for events that move within the database. Usually null. */
-export const MAX_RETENTION_SQL = {
-  postgres: `substring(headers from '[{,] *"${RETENTION_HEADER}": *"[0-9]+,([0-9]{1,18})"')::bigint`,
-  sqlite: `case when ${SQLITE_HEADER} glob '[0-9]*,[0-9]*'
-    then cast(substr(${SQLITE_HEADER}, instr(${SQLITE_HEADER}, ',') + 1) as integer) end`,
-}
+/**
+ * Reads `maxRetentionMs` from the column `headers`, for events that move within an SQLite file. Usually null. On
+ * PostgreSQL, `queue_step` does that.
+ */
+export const MAX_RETENTION_SQL = `case when ${SQLITE_HEADER} glob '[0-9]*,[0-9]*'
+    then cast(substr(${SQLITE_HEADER}, instr(${SQLITE_HEADER}, ',') + 1) as integer) end`

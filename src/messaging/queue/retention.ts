@@ -5,7 +5,7 @@ import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { RETENTION_HEADER } from '../broker/record.ts'
-import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../outbox/partitions.ts'
 import { lockTopic } from './log.ts'
 import { retentionOf } from './retention-header.ts'
 

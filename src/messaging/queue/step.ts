@@ -1,6 +1,6 @@
 /**
  * One step moves committed messages from the outbox to the log, and reads for all subscriptions of a process.
- * On PostgreSQL it is one statement (functions.ts).
+ * On PostgreSQL it is one statement (`queue_step`, in the migrations).
  *
  * Each read continues after the last delivered offset. That position is wrong if the store has lost commits,
  * so a step reports `isLost` in two cases:
@@ -18,10 +18,10 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { limitReply } from '../../store/transaction/idle-limit.ts'
 import { isAboveFloor } from '../outbox/floor.ts'
-import { ALL_PARTITIONS, OUTBOX_PARTITIONS } from '../outbox/tables.ts'
-import { MOVE_MAX, READ_BYTES_MAX } from './functions.ts'
+import { ALL_PARTITIONS, OUTBOX_PARTITIONS } from '../outbox/partitions.ts'
 import { addPending, reserveOffsets } from './log.ts'
 import { MAX_RETENTION_SQL } from './retention-header.ts'
+import { MOVE_MAX, READ_BYTES_MAX } from './step-function.ts'
 
 export interface ReadPosition {
   readonly groupId: bigint
@@ -320,7 +320,7 @@ async function moveOnSqlite(tx: Transaction, outbox: string | null) {
   const moved = Number(batch?.count)
   const { first, nowMs } = await reserveOffsets(tx, moved)
   const rows = sql`from ${table('outbox')} where name = ${outbox} and sequence <= ${batch?.last ?? null}`
-  const expiresAtMs = sql`${nowMs} + ${sql.raw(MAX_RETENTION_SQL.sqlite)}`
+  const expiresAtMs = sql`${nowMs} + ${sql.raw(MAX_RETENTION_SQL)}`
   const columns = sql`
     published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers`
   await tx.execute(sql`

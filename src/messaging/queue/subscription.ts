@@ -1,8 +1,8 @@
 import { deferred } from '../../core/time/deferred.ts'
 import type { SubscribeOptions, Subscription } from '../broker/broker.ts'
 import type { PendingRow, QueueDelivery } from './claim.ts'
-import { READ_BYTES_MAX } from './functions.ts'
 import type { LogRow, ReadPosition } from './step.ts'
+import { READ_BYTES_MAX } from './step-function.ts'
 
 /** The maximum number of messages that one step reads for a subscription. */
 const LIMIT_MAX = 500

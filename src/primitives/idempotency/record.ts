@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { RECORD_RETENTION_MS } from './expiry.ts'
 import type { IdempotencyRecordKey } from './record-key.ts'
-import { RECORD_RETENTION_MS } from './tables.ts'
 
 export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
   /**

@@ -10,8 +10,8 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { Mergeable } from '../crdt/index.ts'
+import { CONFLICT_RETENTION_MS } from './expiry.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
-import { CONFLICT_RETENTION_MS } from './tables.ts'
 
 /** The options of one collection. Use the same `merge` at every member, or their reads can differ. */
 // biome-ignore lint/suspicious/noExplicitAny: the default must accept collections of every value type

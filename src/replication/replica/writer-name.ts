@@ -20,7 +20,7 @@
  * @see Riak's per-key actor epochs, and the invocation id of Active Directory
  */
 import { createHash, randomUUID } from 'node:crypto'
-import { namesOf } from '../../store/migrations/ddl.ts'
+import { quotedName } from '../../store/migrations/names.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -56,7 +56,7 @@ async function readServerEpoch(tx: Transaction): Promise<string> {
     select concat_ws(
       '/', ${store.dialect.serverRun},
       (select oid from pg_database where datname = current_database()),
-      pg_relation_filenode(to_regclass(${namesOf(store).table('replica_record')})),
+      pg_relation_filenode(to_regclass(${quotedName(store, 'replica_record')})),
       (select xmin from ${store.table('schema')})
     ) as epoch`)
   return row?.epoch as string

@@ -14,7 +14,7 @@ import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 import { HAS_CITUS, NO_ANCHORS, placementProblemSql, unanchored } from '../transaction/citus-placement.ts'
 import { endAutovacuumSql } from './autovacuum-sql.ts'
-import { namesOf, quoteBody } from './ddl.ts'
+import { quoteBody, quotedName } from './names.ts'
 
 const LOCAL_DDL = {
   enable_ddl_propagation: 'off',
@@ -108,7 +108,7 @@ end`
 
 /** Returns the last statement of every migration. It does nothing without Citus. */
 export function anchorSql(store: Store, lockWaitMs: number): string {
-  const name = namesOf(store).nameOf('anchor')
+  const name = quotedName(store, 'anchor')
   const local = withCitusSettings([
     `create or replace function ${name}() returns trigger language plpgsql as ${quoteBody(ANCHOR)}`,
     `for found_table in select c.oid from ${unanchored(store)} loop

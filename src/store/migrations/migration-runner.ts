@@ -2,35 +2,32 @@
 
 import { isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
-import { checkArguments } from '../../core/validation/arguments.ts'
 import { engineOf } from '../orm/engine-of.ts'
 import { sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
 import { runTransaction } from '../transaction/run-transaction.ts'
 import { findSchemaVersion, readSchemaVersion, schemaError } from '../transaction/schema-check.ts'
 import { runSteps } from '../transaction/steps.ts'
-import {
-  finalSql,
-  LOCK_WAIT_MS,
-  type Migration,
-  type OutsideStep,
-  outsideSteps,
-  preludeSql,
-  versionSql,
-} from './migration-sql.ts'
+import { type ConcurrentIndex, concurrentIndexes } from './concurrent-index.ts'
+import { LOCK_WAIT_MS, type Migration } from './migration.ts'
+import { finalSql, preludeSql, versionSql } from './migration-sql.ts'
+import { hasAddedColumnSql } from './sqlite-columns.ts'
 
 export interface MigrationProgress {
   /** Such as `version 2` or `index outbox_topic`. */
   readonly step: string
-  /** `blocked` means that another session holds a lock, and that the step will be retried. */
-  readonly state: 'started' | 'running' | 'blocked'
+  /**
+   * `blocked` means that another session holds a lock, and that the step will be retried. An index is `left` if the
+   * store has no connection on which to build it outside a transaction.
+   */
+  readonly state: 'started' | 'running' | 'blocked' | 'left'
   readonly elapsedMs: number
 }
 
 interface PendingStep {
   readonly name: string
-  /** Returns false if another process has done the step. */
-  run(): Promise<boolean>
+  /** Returns false if another process or an earlier step has done this one. */
+  run(): Promise<boolean | 'left'>
 }
 
 const PROGRESS_INTERVAL_MS = 5_000
@@ -50,7 +47,7 @@ const OPTIONS = {
  * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only
  * function that needs the privilege to create tables. It accepts tables of a newer version if they are
  * compatible.
- * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code
+ * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code, or too old to upgrade
  */
 export async function migrate(
   store: Store,
@@ -73,7 +70,9 @@ export async function migrate(
           .then(tick, () => {})
       void tick()
       try {
-        if (await run().finally(() => ended.abort())) done.push(name)
+        const result = await run().finally(() => ended.abort())
+        if (result === 'left') report(result)
+        else if (result) done.push(name)
         break
       } catch (error) {
         if (!isHoldfastError(error, 'LOCK_TIMEOUT') && !isRetriable(error)) throw error
@@ -88,11 +87,16 @@ export async function migrate(
 
 /**
  * Returns the steps that `migrate` would run. Changes nothing.
- * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code
+ * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code, or too old to upgrade
  */
 export async function pendingSteps(store: Store, migrations: readonly Migration[]): Promise<PendingStep[]> {
   const stored = await findSchemaVersion(store, migrations.length)
-  if (stored.state === 'unreadable' || stored.state === 'distributed' || stored.isHidden)
+  if (
+    stored.state === 'unreadable' ||
+    stored.state === 'distributed' ||
+    stored.isHidden ||
+    stored.isPrerelease
+  )
     throw schemaError(stored)
   // If the tables exist but were emptied, the migrations can be repeated only on SQLite, where they skip
   // existing tables.
@@ -108,9 +112,9 @@ export async function pendingSteps(store: Store, migrations: readonly Migration[
   }
   if (stored.state === 'unanchored')
     steps.push({ name: 'triggers for Citus', run: () => store.transaction(anchor, OPTIONS) })
-  for (const step of outsideSteps(store, migrations))
-    if (!(await isDone(store, step)))
-      steps.push({ name: step.name, run: () => runOutside(store, step, stored.state === 'missing') })
+  // The versions build the indexes of a new store themselves.
+  for (const index of stored.state === 'missing' ? [] : concurrentIndexes(store, migrations))
+    if (!(await isDone(store, index))) steps.push({ name: index.name, run: () => buildIndex(store, index) })
   return steps
 }
 
@@ -129,17 +133,21 @@ async function applyVersion(tx: Transaction, migration: Migration): Promise<bool
   if (store.dialect.name === 'postgres') await liftServerLimits(tx)
   await tx.execute(preludeSql(store))
   if ((await runSteps(readSchemaVersion(tx))).found >= migration.version) return false
-  for (const statement of [...versionSql(store, migration), ...finalSql(store)]) await tx.execute(statement)
+  for (const statement of [...versionSql(store, migration), ...finalSql(store)]) {
+    const hasColumn = hasAddedColumnSql(statement)
+    if (hasColumn === undefined || (await tx.query(`select 1 where ${hasColumn}`)).length === 0)
+      await tx.execute(statement)
+  }
   return true
 }
 
-async function runOutside(store: Store, step: OutsideStep, isEmpty: boolean): Promise<boolean> {
+async function buildIndex(store: Store, step: ConcurrentIndex): Promise<boolean | 'left'> {
   const engine = engineOf(store)
+  if (await isDone(store, step)) return false
   if (engine.pool === undefined) {
-    // Without a pool, the step can only run in a transaction, which blocks writers. That is harmless for an empty
-    // store, and for PGlite (recognized by its lack of NOTIFY), which has no other writers.
-    const mayBlock = isEmpty || store.dialect.notify === undefined
-    checkArguments('hf.migrate', mayBlock || `${step.name} needs the pool option; or run "holdfast migrate"`)
+    // Without a pool, the build can only run in a transaction, which blocks writers. That is harmless only for
+    // PGlite (recognized by its lack of NOTIFY), which has no other writers.
+    if (store.dialect.notify !== undefined) return 'left'
     await store.transaction((tx) => tx.execute(step.blocking), OPTIONS)
     return true
   }
@@ -162,6 +170,6 @@ async function runOutside(store: Store, step: OutsideStep, isEmpty: boolean): Pr
   return hasRun
 }
 
-async function isDone(store: Store, step: OutsideStep): Promise<boolean> {
+async function isDone(store: Store, step: ConcurrentIndex): Promise<boolean> {
   return (await store.read(`select 1 as done where ${step.isDone}`)).length > 0
 }

@@ -8,7 +8,7 @@ import { literal, sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
 import { tablesOf } from '../transaction/citus-placement.ts'
 import { withCitusSettings } from './citus-sql.ts'
-import { namesOf, quoteBody } from './ddl.ts'
+import { quoteBody, quotedName } from './names.ts'
 import { readFileSeal } from './seal-file.ts'
 
 const PLACE = "(select system_identifier || '/' || current_database() from pg_control_system())"
@@ -42,7 +42,7 @@ export function sealRemoved(store: Store, check: (tx: Transaction) => Promise<vo
  */
 export function unseal(store: Store): Promise<void> {
   return run(store, async (tx) => {
-    await tx.execute(localDdl(`drop function ${namesOf(store).nameOf('sealed')} cascade`))
+    await tx.execute(localDdl(`drop function ${quotedName(store, 'sealed')} cascade`))
     await tx.execute(
       sql`delete from ${store.table('placement')} where subject = 'name' and value = ${REMOVED}`,
     )
@@ -55,7 +55,7 @@ export function unseal(store: Store): Promise<void> {
  */
 export function dropSealed(store: Store): Promise<void> {
   const drops = [
-    `drop function ${namesOf(store).nameOf('sealed')} cascade`,
+    `drop function ${quotedName(store, 'sealed')} cascade`,
     `drop schema ${store.dialect.quoteName(store.schema as string)} cascade`,
   ]
   return run(store, async (tx) => void (await tx.execute(localDdl(...drops))))
@@ -64,7 +64,7 @@ export function dropSealed(store: Store): Promise<void> {
 /** Returns undefined if the store is not sealed. */
 export async function readSeal(store: Store): Promise<'original' | 'copy' | undefined> {
   if (store.dialect.name !== 'postgres') return (await readFileSeal(store)) && 'original'
-  const from = `pg_proc where oid = to_regproc(${literal(namesOf(store).nameOf('sealed'))})`
+  const from = `pg_proc where oid = to_regproc(${literal(quotedName(store, 'sealed'))})`
   // Check for the seal first, so that `pg_control_system` is only called if needed. Some hosting providers
   // restrict that function.
   if ((await store.read(`select 1 from ${from}`)).length === 0) return undefined
@@ -87,7 +87,7 @@ export async function isCopyComplete(store: Store): Promise<boolean> {
  * the table, so those commit before the store is sealed.
  */
 async function createTriggers(tx: Transaction, message: string, exceptTable = ''): Promise<void> {
-  const name = namesOf(tx.store).nameOf('sealed')
+  const name = quotedName(tx.store, 'sealed')
   // Workers treat this SQLSTATE as an outage, which does not count towards `maxAttempts`.
   const refuse = `begin raise sqlstate '${SEALED}' using message = ${literal(message)}; end`
   await tx.execute(

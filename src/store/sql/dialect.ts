@@ -4,10 +4,8 @@
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
  *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors,
  *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
- * 2. Define the tables. Add the database to `store/migrations/ddl.ts`. In `migration-sql.ts`,
- *    extend `versionSql`; `migrate` assumes transactional DDL. Then
- *    review the `tables.ts` of each feature (`migrations/index.ts` lists them). Several have SQL for each
- *    database.
+ * 2. Define the tables, with a file for each version in `migrations/`. In `store/migrations/migration-sql.ts`,
+ *    extend `versionSql`; `migrate` assumes transactional DDL.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
  *    `store/sql/forbidden-statements.ts`.
  * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.

@@ -10,14 +10,14 @@
  */
 
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { sql } from '../sql/sql.ts'
+import { literal, sql } from '../sql/sql.ts'
 import type { Store, Transaction, TransactionOptions } from '../store.ts'
 import { HAS_CITUS, placementProblemSql, tablesOf } from './citus-placement.ts'
 import { CAN_LIMIT_REPLIES, SESSION_IDLE_LIMIT } from './idle-limit.ts'
 import { execute, query, runSteps, type Steps } from './steps.ts'
 
 /** The version that this code needs. src/migrations/index.ts lists its migrations. */
-export const SCHEMA_VERSION = 1
+export const SCHEMA_VERSION = 2
 
 export interface SchemaVersion {
   /** The version in the database, or 0 if the tables were never installed. */
@@ -30,6 +30,8 @@ export interface SchemaVersion {
   readonly isEmptied?: boolean
   /** True if row-level security hides that row from this role. The state is then `missing` too. */
   readonly isHidden?: boolean
+  /** True if the tables are from before the first release, so that no migration fits them. */
+  readonly isPrerelease?: boolean
 }
 
 /** @throws SCHEMA_VERSION_MISMATCH if the tables are missing, too old, or too new for this code */
@@ -79,6 +81,11 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   if (row === undefined && (yield* hidesRows(tx))) return { found, needed, state, isHidden: true }
+  if (
+    found < needed &&
+    (yield* query(tx, sql.raw(`select 1 as found where ${isPrereleaseSql(tx.store)}`))).length > 0
+  )
+    return { found, needed, state, isPrerelease: true }
   if (row === undefined && (yield* hasTables(tx))) return { found, needed, state, isEmptied: true }
   const [place] =
     row?.has_citus && state !== 'unreadable' ? yield* query(tx, sql.raw(placementProblemSql(tx.store))) : []
@@ -89,6 +96,20 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     state: place.is_distributed ? 'distributed' : 'unanchored',
     problem: String(place.problem),
   }
+}
+
+/**
+ * Returns an SQL condition that is true for tables from before the first release. They call themselves version 1
+ * too, but lack `lease.vacated_at_ms`, which is the last column that all released stores have gained.
+ */
+export function isPrereleaseSql(store: Store): string {
+  const lease = literal(store.tableName('lease'))
+  const columns =
+    store.dialect.name === 'postgres'
+      ? `(select attname as name from pg_attribute
+    where attrelid = (select c.oid from ${tablesOf(store)} and c.relname = ${lease})) as columns`
+      : `pragma_table_info(${lease})`
+  return `(select count(*) > 0 and count(*) filter (where name = 'vacated_at_ms') = 0 from ${columns})`
 }
 
 function* hidesRows(tx: Transaction): Steps<boolean> {
@@ -121,13 +142,15 @@ export function findSchemaVersion(store: Store, needed = SCHEMA_VERSION): Promis
     })
 }
 
-export function schemaError({ found, needed, problem, isEmptied, isHidden }: SchemaVersion): HoldfastError {
+export function schemaError(version: SchemaVersion): HoldfastError {
+  const { found, needed, problem, isEmptied, isHidden, isPrerelease } = version
   if (problem !== undefined) return new HoldfastError('UNSUPPORTED', { reason: problem })
   return new HoldfastError('SCHEMA_VERSION_MISMATCH', {
     found,
     needed,
     ...(isEmptied && { isEmptied }),
     ...(isHidden && { isHidden }),
+    ...(isPrerelease && { isPrerelease }),
   })
 }
 

@@ -21,9 +21,9 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { canRun } from '../rows/can-run.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
+import { inIndex } from '../rows/conditions.ts'
 import { selectHeldWork } from '../rows/holders.ts'
 import { mayMatch } from '../rows/mismatches.ts'
-import { inIndex } from '../rows/tables.ts'
 import type { DueKind } from './poll.ts'
 import {
   hasRate,

@@ -1,8 +1,8 @@
 import { byIndex, constantLimit, evaluatedOnce } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { inIndex } from '../rows/conditions.ts'
 import { isPastNoReturn } from '../rows/signals.ts'
-import { inIndex } from '../rows/tables.ts'
 
 const BATCH = 1_000
 

@@ -6,8 +6,8 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { isKindPaused } from '../rows/can-run.ts'
 import { columns } from '../rows/columns.ts'
+import { IS_ARMED, inIndex } from '../rows/conditions.ts'
 import { RUNNERS } from '../rows/holders.ts'
-import { IS_ARMED, inIndex } from '../rows/tables.ts'
 import { unreadFor } from './events.ts'
 
 /** Describes the work that one runner looks for. */

@@ -8,7 +8,7 @@ import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { inIndex } from '../rows/tables.ts'
+import { inIndex } from '../rows/conditions.ts'
 
 const BATCH = 1_000
 

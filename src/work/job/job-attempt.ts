@@ -34,8 +34,8 @@ import { CallRefused } from '../journal/journal-statements.ts'
 import { commitWithRow } from '../replay/commit-with-row.ts'
 import { type Begin, withSimulatedCrashes } from '../replay/simulated-crashes.ts'
 import type { WorkRun } from '../replay/work-run.ts'
+import { REFUSED_CALL } from '../rows/conditions.ts'
 import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
-import { REFUSED_CALL } from '../rows/tables.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 
 const NAME_MAX = 400

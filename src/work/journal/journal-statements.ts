@@ -7,12 +7,12 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { shortenIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { CALL, callValues, insertCallsFrom, upsertCallsFrom } from '../rows/call-statements.ts'
 import { type Column, columns, columnsOf, rowsOf } from '../rows/columns.ts'
+import { REFUSED_CALL } from '../rows/conditions.ts'
 import { type Holder, leaseOf } from '../rows/holders.ts'
 import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
 import { CANCEL } from '../rows/signals.ts'
 import { insertStartsFrom, START, startValues } from '../rows/start-statements.ts'
 import { WORK_WAITS } from '../rows/states.ts'
-import { REFUSED_CALL } from '../rows/tables.ts'
 import { hasPremise, hasServerRun, isCallVersion, PREMISE, type Premise, premiseValues } from './premises.ts'
 
 /**

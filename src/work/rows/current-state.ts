@@ -5,10 +5,10 @@
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { IS_TIMED } from './conditions.ts'
 import { leaseOf } from './holders.ts'
 import { STAGE } from './rows.ts'
 import type { WorkState } from './states.ts'
-import { IS_TIMED } from './tables.ts'
 
 /** Returns the `WorkState` of the item with the alias `s`. */
 export function currentState(store: Store): Sql {

@@ -20,9 +20,9 @@
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
+import { inIndex, TAKES_STARTS } from './conditions.ts'
 import type { NewItem } from './rows.ts'
 import { inChunks, START_NAMES, selectStarts, startRows } from './start-statements.ts'
-import { inIndex, TAKES_STARTS } from './tables.ts'
 
 /**
  * Inserts items of one definition. If a key already has an open item, that item gets the new input instead.

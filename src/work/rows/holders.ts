@@ -2,7 +2,7 @@
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { inIndex } from './tables.ts'
+import { inIndex } from './conditions.ts'
 
 /**
  * The scope of the runners' leases. The cleanup deletes ended leases whose scope ends with `/members`, so

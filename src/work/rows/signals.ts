@@ -10,9 +10,9 @@ import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import { NOW_US } from '../../store/sql/store-time.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { NOT_PARKED } from './conditions.ts'
 import { AWAITS_ITS_TURN } from './debounce.ts'
 import { NEVER_BEGUN, parseIdentity, STAGE, type WorkEnd, type WorkRow, workIdentity } from './rows.ts'
-import { NOT_PARKED } from './tables.ts'
 import { wakeRunner } from './wake-runners.ts'
 
 export interface Signal {

@@ -1,5 +1,5 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { barrierExpiry } from '../../primitives/idempotency/tables.ts'
+import { barrierExpiry } from '../../primitives/idempotency/expiry.ts'
 import { Cleanup, type Expiry } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -7,9 +7,9 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { barrierStoresOf } from '../replay/barriers.ts'
 import { columns } from '../rows/columns.ts'
+import { inIndex, RETENTION, WORK_EXPIRES } from '../rows/conditions.ts'
 import { type EndedItem, hasAncestor, removeWork } from '../rows/removal.ts'
 import { hasEnded, WORK_STATES } from '../rows/states.ts'
-import { inIndex, RETENTION, WORK_EXPIRES } from '../rows/tables.ts'
 
 export const workExpiry: Expiry = {
   table: 'work',

@@ -9,10 +9,10 @@ import { constantLimit } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { isKindPaused } from '../rows/can-run.ts'
+import { IS_ARMED, IS_IN_FLIGHT } from '../rows/conditions.ts'
 import { currentState } from '../rows/current-state.ts'
 import { liveRunnersFrom } from '../rows/holders.ts'
 import { isInFlight, type WorkState } from '../rows/states.ts'
-import { IS_ARMED, IS_IN_FLIGHT } from '../rows/tables.ts'
 import { nextTick } from './ticks.ts'
 
 /** A schedule as one version of the application defines it. */

@@ -5,9 +5,9 @@ import { after } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { IS_IN_FLIGHT } from '../rows/conditions.ts'
 import type { WorkEnd, WorkRow } from '../rows/rows.ts'
 import { isInFlight } from '../rows/states.ts'
-import { IS_IN_FLIGHT } from '../rows/tables.ts'
 import { runnersOf } from './local-runners.ts'
 
 /** The interval between polls. It grows from `first` to `longest` while no new caller arrives. */

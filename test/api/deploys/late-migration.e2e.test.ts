@@ -8,6 +8,7 @@ import { tempFolder } from '#support/files'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freshDatabase } from '#support/postgres'
 import { until } from '#support/wait'
+import { SCHEMA_VERSION } from '../../../src/store/transaction/schema-check.ts'
 
 const note = (what: string) => async (tx: OwnTransaction) =>
   void (await tx.execute(`insert into effect values ('${what}')`))
@@ -83,7 +84,7 @@ it.each(['missing', 'too new'])('lets a two-phase step wait for tables that are 
     billing.transaction((tx) =>
       tx.execute(`update holdfast.holdfast_schema set version = ${version}, readable_from = ${version}`),
     )
-  if (state === 'too new') await billing.migrate().then(() => setVersion(2))
+  if (state === 'too new') await billing.migrate().then(() => setVersion(SCHEMA_VERSION + 1))
   const both = createTwoPhase(hf, { billing })
   const checkout = hf.saga('checkout', (s) =>
     s.twoPhase('charge', both, (tx) => note('charged')(tx.billing), ONCE),
@@ -91,7 +92,7 @@ it.each(['missing', 'too new'])('lets a two-phase step wait for tables that are 
   await hf.worker([checkout, both.recovery]).start()
   const order = await checkout.start(hf)
   await hasMetIt(order)
-  await (state === 'missing' ? billing.migrate() : setVersion(1))
+  await (state === 'missing' ? billing.migrate() : setVersion(SCHEMA_VERSION))
   await order.result()
   expect(await effects()).toEqual(['charged'])
 })

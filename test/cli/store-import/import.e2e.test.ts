@@ -21,13 +21,13 @@ it.each<[string, string, (sides: Import) => Promise<unknown>]>([
   ['a target with an idle worker', 'in use', ({ target }) => target.hf.worker([]).start()],
   [
     'a newer target',
-    'the target has schema version 2',
-    ({ target }) => target.query('update holdfast.holdfast_schema set version = 2'),
+    'the target has schema version 99',
+    ({ target }) => target.query('update holdfast.holdfast_schema set version = 99'),
   ],
   [
     'a newer file',
-    'the file has schema version 2',
-    ({ file }) => file.query('update holdfast_schema set version = 2'),
+    'the file has schema version 99',
+    ({ file }) => file.query('update holdfast_schema set version = 99'),
   ],
   [
     'a column that the target lacks',

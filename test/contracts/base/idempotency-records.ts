@@ -1,9 +1,9 @@
+import { recordExpiry } from '../../../src/primitives/idempotency/expiry.ts'
 import {
   storeRecordResult,
   writeIdempotencyRecord,
   writeIdempotencyRecords,
 } from '../../../src/primitives/idempotency/record.ts'
-import { recordExpiry } from '../../../src/primitives/idempotency/tables.ts'
 import type { Lease } from '../../../src/primitives/lease/lease.ts'
 import { Cleanup } from '../../../src/primitives/worker/expiry.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

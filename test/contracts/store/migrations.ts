@@ -1,5 +1,5 @@
+import type { Migration } from '../../../src/store/migrations/migration.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import type { Migration } from '../../../src/store/migrations/migration-sql.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { findSchemaVersion } from '../../../src/store/transaction/schema-check.ts'
 import { codeOf } from '../code-of.ts'
@@ -8,11 +8,15 @@ import type { StoreFixture } from './fixture.ts'
 
 export function describeMigrations({ describe, it, expect }: TestKit, fixture: StoreFixture): void {
   describe('migrations', () => {
+    const creating = (table: string, ...others: string[]) => ({
+      postgres: [`create table @schema@."holdfast_${table}" (id integer primary key)`, ...others],
+      sqlite: [`create table "holdfast_${table}" (id integer primary key)`, ...others],
+    })
     const make = (versions: number, readableFrom = 1): Migration[] =>
       Array.from({ length: versions }, (_, i) => ({
         version: i + 1,
         readableFrom: i === 0 ? 1 : readableFrom,
-        statements: ({ table }) => [`create table ${table(`thing_${i + 1}`)} (id integer primary key)`],
+        ...creating(`thing_${i + 1}`),
       }))
 
     it('applies each migration only once', async () => {
@@ -42,7 +46,7 @@ export function describeMigrations({ describe, it, expect }: TestKit, fixture: S
       const broken: Migration = {
         version: 1,
         readableFrom: 1,
-        statements: ({ table }) => [`create table ${table('half')} (id integer)`, 'drop table nothing_here'],
+        ...creating('half', 'drop table nothing_here'),
       }
       expect(await codeOf(migrate(fixture.store, [broken]))).toBe('STATEMENT_FAILED')
       expect(await codeOf(fixture.store.query(sql`select * from ${fixture.store.table('half')}`))).toBe(

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
 import type { StoreAt } from '#support/store-at'
 import { freshStore, type StoreKind } from '#support/stores'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
-import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/partitions.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 

@@ -8,28 +8,21 @@ import { startPostgres } from '#support/postgres-server'
 import { postgres } from '#support/store-engines'
 import { until } from '#support/wait'
 import { migrations } from '../../../src/migrations/index.ts'
+import type { Migration } from '../../../src/store/migrations/migration.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import {
-  concurrentIndex,
-  type Migration,
-  printMigrations,
-} from '../../../src/store/migrations/migration-sql.ts'
+import { printMigrations } from '../../../src/store/migrations/print-migrations.ts'
 
 const JOBS = 'holdfast.holdfast_work'
-const after = (earlier: readonly Migration[], next: Pick<Migration, 'statements' | 'outside'>) => [
+const after = (earlier: readonly Migration[], statement: string): Migration[] => [
   ...earlier,
-  { version: earlier.length + 1, readableFrom: 1, ...next },
+  { version: earlier.length + 1, readableFrom: 1, postgres: [statement], sqlite: [] },
 ]
-const WITH_COLUMN = after(migrations, {
-  statements: ({ table }) => [`alter table ${table('work')} add column note text`],
-})
-const WITHOUT_INDEX = after(WITH_COLUMN, {
-  statements: ({ nameOf }) => [`drop index ${nameOf('work_parked')}`],
-})
-const WITH_INDEX = after(WITHOUT_INDEX, {
-  statements: () => [],
-  outside: (names) => [concurrentIndex(names, { name: 'work_note', on: 'work', definition: '(note)' })],
-})
+const WITH_COLUMN = after(migrations, 'alter table @schema@."holdfast_work" add column note text')
+const WITHOUT_INDEX = after(WITH_COLUMN, 'drop index @schema@."holdfast_work_parked"')
+const WITH_INDEX = after(
+  WITHOUT_INDEX,
+  'create index concurrently if not exists "holdfast_work_note" on @schema@."holdfast_work" (note)',
+)
 
 it('changes the table of jobs during an autovacuum, and blocks no writer while it waits', async () => {
   const server = await startPostgres({ autovacuum_naptime: '1', deadlock_timeout: '3s' })
@@ -54,12 +47,12 @@ it('changes the table of jobs during an autovacuum, and blocks no writer while i
   await Promise.all([printed, written])
 
   await vacuumRuns()
-  expect(await migrateAtOnce(WITHOUT_INDEX)).toEqual(['version 3'])
+  expect(await migrateAtOnce(WITHOUT_INDEX)).toEqual([`version ${WITHOUT_INDEX.length}`])
 
   // A failed build leaves an invalid index, as a killed one does.
   await expect(
     pool.query(`create unique index concurrently holdfast_work_note on ${JOBS} (name)`),
   ).rejects.toThrow()
   await vacuumRuns()
-  expect(await migrateAtOnce(WITH_INDEX)).toEqual(['version 4', 'index work_note'])
+  expect(await migrateAtOnce(WITH_INDEX)).toEqual([`version ${WITH_INDEX.length}`, 'index work_note'])
 })

@@ -6,14 +6,15 @@ import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freshPool } from '#support/postgres'
 import { inThisRun, storeKinds } from '#support/stores'
+import { SCHEMA_VERSION } from '../../../src/store/transaction/schema-check.ts'
 
 const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
-const REFUSED = { code: 'SCHEMA_VERSION_MISMATCH', details: { found: 2, needed: 1 } }
+const REFUSED = { code: 'SCHEMA_VERSION_MISMATCH', details: { found: 99, needed: SCHEMA_VERSION } }
 
 it.each(inThisRun(storeKinds))('rejects every write to tables that are too new on %s', async (kind) => {
   await using db = await freshHoldfast(kind)
   const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
-  await db.query(`update ${prefix}_schema set version = 2, readable_from = 2`)
+  await db.query(`update ${prefix}_schema set version = 99, readable_from = 99`)
   const hf = holdfast(db.url, { log: silentLog })
   onTestFinished(() => hf.close())
   const [orders, checkout] = [hf.topic('orders', ORDERS), hf.saga('checkout', async () => {})]
@@ -39,7 +40,7 @@ it("checks the schema version in the application's own transaction, without a se
   const orders = onPg(database.pool).topic('orders', ORDERS)
   const client = await database.pool.connect()
   try {
-    await client.query('update holdfast.holdfast_schema set version = 2, readable_from = 2')
+    await client.query('update holdfast.holdfast_schema set version = 99, readable_from = 99')
     await client.query('begin')
     await expect(orders.publish(client, 'paid', 'a')).rejects.toMatchObject(REFUSED)
     await expect(client.query('commit')).rejects.toThrow()

@@ -1,5 +1,5 @@
 /**
- * A second schema version, which exists only here, is applied while the first version works.
+ * A further schema version, which exists only here, is applied while the current version works.
  * @module-tag slow
  */
 import { holdfast } from 'holdfast/pg'
@@ -9,23 +9,23 @@ import { expect, it } from 'vitest'
 import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
 import { migrations } from '../../../src/migrations/index.ts'
+import type { Migration } from '../../../src/store/migrations/migration.ts'
 import { type MigrationProgress, migrate } from '../../../src/store/migrations/migration-runner.ts'
-import {
-  concurrentIndex,
-  type Migration,
-  printMigrations,
-} from '../../../src/store/migrations/migration-sql.ts'
+import { printMigrations } from '../../../src/store/migrations/print-migrations.ts'
 import { DEFAULT_TIMEOUT_MS } from '../../../src/store/transaction/transaction-options.ts'
 
 const TABLES = ['outbox', 'idempotency_record']
+const VERSION = migrations.length + 1
 const NEXT: Migration[] = [
   ...migrations,
   {
-    version: 2,
+    version: VERSION,
     readableFrom: 1,
-    statements: ({ table }) => TABLES.map((name) => `alter table ${table(name)} add column note text`),
-    outside: (names) =>
-      TABLES.map((on) => concurrentIndex(names, { name: `${on}_note`, on, definition: '(note)' })),
+    postgres: TABLES.flatMap((name) => [
+      `alter table @schema@."holdfast_${name}" add column note text`,
+      `create index concurrently if not exists "holdfast_${name}_note" on @schema@."holdfast_${name}" (note)`,
+    ]),
+    sqlite: [],
   },
 ]
 const VALIDITY = "select indisvalid as valid from pg_index where indexrelid::regclass::text like '%_note'"
@@ -64,12 +64,14 @@ it('adds a column and an index to a million rows, despite a running backup and a
     // The migration holds the outbox while it waits for the second table.
     await backup.query('begin; lock holdfast.holdfast_idempotency_record in access share mode')
     const killed = run().catch((error: unknown) => error)
-    await expect.poll(() => blocked('version 2')).toBeGreaterThanOrEqual(3)
+    await expect.poll(() => blocked(`version ${VERSION}`)).toBeGreaterThanOrEqual(3)
     await backup.query('commit')
 
     await expect
       .poll(() =>
-        progress.some(({ step, elapsedMs }) => step !== 'version 2' && elapsedMs > DEFAULT_TIMEOUT_MS),
+        progress.some(
+          ({ step, elapsedMs }) => step !== `version ${VERSION}` && elapsedMs > DEFAULT_TIMEOUT_MS,
+        ),
       )
       .toBe(true)
     await expect.poll(async () => (await pool.query(`select ${BUILDER}`)).rowCount).toBe(1)

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { postgres } from '#support/store-engines'
 import { failpointNames } from '../../../src/core/diagnostics/failpoint-names.ts'
 import { migrations } from '../../../src/migrations/index.ts'
-import { printMigrations } from '../../../src/store/migrations/migration-sql.ts'
+import { printMigrations } from '../../../src/store/migrations/print-migrations.ts'
 
 const root = fileURLToPath(new URL('../../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')
@@ -25,7 +25,9 @@ const tables = [
   ...new Set(
     printMigrations(postgres({ connect: never }), migrations)
       .split('\n')
-      .flatMap((statement) => /create table (?:if not exists )?"(\w+)"/.exec(statement)?.[1] ?? []),
+      .flatMap(
+        (statement) => /create table (?:if not exists )?(?:"public"\.)?"(\w+)"/.exec(statement)?.[1] ?? [],
+      ),
   ),
 ]
 

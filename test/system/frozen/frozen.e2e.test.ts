@@ -1,40 +1,20 @@
 /** Every version must finish the work that released versions have left. Never edit a dump, or make it again. */
 
-import { readdirSync, readFileSync } from 'node:fs'
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { createLocks, fence } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
 import { expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
-import { openSqlite } from '#support/sqlite'
 import manifest from '../../../package.json' with { type: 'json' }
 import { holdfast as command } from '../../cli/run.ts'
+import { dumps, restore } from './restore.ts'
 import { DAY_MS, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
 
-const dumps = readdirSync(new URL('dumps', import.meta.url))
 const EVENTS = 'handled dead parked behind unsent delayed later'.split(' ')
 const SHIPPED = 'completed sleeping parent waiting signalled asking retrying delayed crashed new'.split(' ')
 const RELEASED = ['cancelled', 'compensating', 'stuck']
 const TRANSFERRED = ['finished', 'decided', 'later']
-
-/** Returns the URL of a new database with the contents of the dump. */
-async function restore(dump: string): Promise<string> {
-  const text = readFileSync(new URL(`dumps/${dump}`, import.meta.url), 'utf8')
-  if (dump.endsWith('.postgres.sql')) {
-    const database = await freshPool()
-    onTestFinished(() => database.drop())
-    await database.pool.query(text)
-    return database.url
-  }
-  const folder = tempFolder('frozen')
-  onTestFinished(() => folder.remove())
-  const database = openSqlite(folder.file('db'))
-  database.exec(text)
-  database.close()
-  return `sqlite:${folder.file('db')}`
-}
 
 /** Recovery must commit the branch that has a decision, and roll back the other. */
 async function recoverTransfers(hf: Holdfast<OwnTransaction>, url: string): Promise<void> {

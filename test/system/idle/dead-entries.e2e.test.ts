@@ -5,7 +5,7 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { RETENTION } from '../../../src/work/rows/tables.ts'
+import { RETENTION } from '../../../src/work/rows/conditions.ts'
 
 const JOBS = 3_000
 const JOBS_PER_SECOND = 100

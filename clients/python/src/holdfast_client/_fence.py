@@ -7,7 +7,7 @@ from typing import Protocol
 from ._checks import check, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
 from ._early_release import note_fenced
-from ._migrate import begin_write
+from ._schema import begin_write
 from .errors import StaleFenceError
 
 

@@ -13,7 +13,7 @@ from ._checks import TEN_YEARS_MS, check, invalid, is_count, is_name
 from ._commits import UNFINISHED, unfinished
 from ._database import DEFAULT_SCHEMA, Database
 from ._keys import key_of
-from ._migrate import begin_write, check_version
+from ._schema import begin_write, check_version
 from ._tracing import continue_trace, read_trace
 from .errors import InvalidEventError
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from importlib import import_module
 
 from . import migrate
+from ._connect import blocking
 from ._database import DEFAULT_SCHEMA
-from ._migrate import definitions
+from ._migrate import apply_versions
+from ._schema import definitions
 
 __all__ = ["include_name", "upgrade"]
 
@@ -14,15 +16,17 @@ __all__ = ["include_name", "upgrade"]
 def upgrade(*, schema: str = DEFAULT_SCHEMA) -> None:
     """Creates or upgrades the tables. Call it in a revision, and in a new one after you upgrade Holdfast.
 
-    With `--sql`, the output is that of `holdfast migrate --print`.
+    If an upgrade adds an index to a large table, it commits Alembic's transaction, and then builds the index
+    without blocking writers. With `--sql`, the output is that of `holdfast migrate --print`.
     """
     op = import_module("alembic.op")
     context = op.get_context()
-    if not context.as_sql:
-        return migrate(op.get_bind(), schema=schema)
-    tables = definitions(context.dialect.name == "postgresql", schema)
-    for statement in (tables["prelude"], *(text for version in tables["versions"] for text in version)):
-        context.impl.static_output(statement + ";")
+    if context.as_sql:
+        for statement in definitions(context.dialect.name == "postgresql", schema)["script"]:
+            context.impl.static_output(statement + ";")
+    elif blocking(apply_versions)(op.get_bind(), schema=schema):
+        with context.autocommit_block():
+            migrate(op.get_bind(), schema=schema)
 
 
 def include_name(name: str | None, type_: str, parent_names: object) -> bool:

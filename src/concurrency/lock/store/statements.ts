@@ -20,7 +20,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
 import { ENTRIES_MAX, LOCK_LIMIT_MAX } from '../queue.ts'
-import type { StoredEntry } from './tables.ts'
+import type { StoredEntry } from './stored-entry.ts'
 
 export interface LockRow {
   readonly token: string

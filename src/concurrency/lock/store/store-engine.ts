@@ -32,7 +32,7 @@ import {
   removeStatement,
   renewStatement,
 } from './statements.ts'
-import type { StoredEntry } from './tables.ts'
+import type { StoredEntry } from './stored-entry.ts'
 import { wakersOf } from './wakers.ts'
 
 /**

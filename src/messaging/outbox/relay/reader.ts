@@ -1,5 +1,5 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
-import { OUTBOX_PARTITIONS } from '../tables.ts'
+import { OUTBOX_PARTITIONS } from '../partitions.ts'
 import { clearRouteFailures, type RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import {

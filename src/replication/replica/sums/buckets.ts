@@ -8,9 +8,9 @@ import { readOnPrimary } from '../../../store/on-primary.ts'
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { SUM_MASK } from './bits.ts'
 import { commaList } from './comma-list.ts'
 import { readStoredSums, STORED_DIGITS } from './stored-sums.ts'
-import { SUM_MASK } from './tables.ts'
 
 export type Bucket = string
 

@@ -14,8 +14,8 @@ import { readOnPrimary } from '../../../store/on-primary.ts'
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
+import { LEAF_SHIFT, SUM_MASK } from './bits.ts'
 import { commaList } from './comma-list.ts'
-import { LEAF_SHIFT, SUM_MASK } from './tables.ts'
 
 export const STORED_DIGITS = 3
 

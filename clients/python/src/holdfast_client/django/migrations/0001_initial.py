@@ -1,4 +1,4 @@
-"""A release that changes a table adds a copy of this migration, because Django runs each migration once."""
+"""Each schema version has a migration of its own, because Django runs each migration once."""
 
 from typing import Any
 

@@ -1,0 +1,58 @@
+/** Schema version 2 on PostgreSQL. `@schema@` stands for the quoted name of the schema. */
+export default [
+  /**
+   * Some stores of version 1 lack these two columns, and have earlier forms of the two functions. All four are as
+   * 1.postgres.ts describes them.
+   */
+  `alter table @schema@."holdfast_id_counter" add column if not exists server_run integer`,
+  `alter table @schema@."holdfast_queue_group" add column if not exists rejected_mark text`,
+  `create or replace function @schema@."holdfast_queue_claim" (
+  of_group bigint, part integer, at_offset bigint, at_ms bigint,
+  lease_scope text, lease_epoch bigint, lease_owner text, run integer
+) returns integer
+language plpgsql set enable_seqscan = off as $holdfast$
+declare
+  claimed integer;
+begin
+  delete from @schema@."holdfast_queue_pending"
+  where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms
+    and exists (
+      select from @schema@."holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
+  get diagnostics claimed = row_count;
+  if claimed < 1 or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $holdfast$`,
+  `create or replace function @schema@."holdfast_queue_claim_all" (
+  of_group bigint, part integer, offsets bigint[], times bigint[],
+  lease_scope text, lease_epoch bigint, lease_owner text, run integer
+) returns integer
+language plpgsql set enable_seqscan = off set plan_cache_mode = force_generic_plan
+as $holdfast$
+declare
+  claimed integer;
+begin
+  delete from @schema@."holdfast_queue_pending"
+  where ctid = any(array(
+      select (select ctid from @schema@."holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms)
+      from unnest(offsets, times) as wanted (at_offset, at_ms)
+    ))
+    and exists (
+      select from @schema@."holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
+  get diagnostics claimed = row_count;
+  if claimed < cardinality(offsets) or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $holdfast$`,
+
+  /** An erasure finds a person's schedules by their key. */
+  `create index concurrently if not exists "holdfast_work_schedule_key"
+  on @schema@."holdfast_work_schedule" (work_key)
+  where work_key is not null`,
+]

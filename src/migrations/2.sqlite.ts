@@ -1,0 +1,8 @@
+/** Schema version 2 on SQLite. 2.postgres.ts describes the changes. */
+export default [
+  `alter table "holdfast_id_counter" add column server_run integer`,
+  `alter table "holdfast_queue_group" add column rejected_mark text`,
+
+  `create index if not exists "holdfast_work_schedule_key" on "holdfast_work_schedule" (work_key)
+  where work_key is not null`,
+]
