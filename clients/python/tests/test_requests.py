@@ -1,4 +1,4 @@
-"""`once` and `start_work` in the transaction of each library. test/system/python compares them with TypeScript."""
+"""`once` and `start_work` in the transaction of each library. test/system/python compares both languages."""
 
 import asyncio
 import unittest

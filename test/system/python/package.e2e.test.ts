@@ -34,5 +34,5 @@ it('builds a typed wheel that imports with the standard library alone', async ()
 })
 
 it.each(['ruff check', 'ruff format --check'])('passes %s in the example', async (command) => {
-  await runPython('-m', ...command.split(' '), '../../../examples/thriftpy')
+  await runPython('-m', ...command.split(' '), '../../examples/thriftpy')
 })

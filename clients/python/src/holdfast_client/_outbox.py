@@ -13,8 +13,8 @@ from typing import Literal, cast
 from ._checks import TEN_YEARS_MS, as_text, check, epoch_ms, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, encode_payload, payload_invalid
-from ._schema import begin_write
 from ._repeats import note_published
+from ._schema import begin_write
 from ._tracing import active_trace
 from ._types import Payload
 from .errors import InvalidArgumentError
