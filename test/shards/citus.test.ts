@@ -593,6 +593,43 @@ it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(
   },
 )
 
+it('upgrades the stores of schema version 1 on every node, and keeps them local', async () => {
+  const { connect, schema, table } = await startCluster()
+  await connect('pg').migrate()
+  await open('pg', url, { schema: `${schema}_central` }).migrate()
+  const stores: (readonly [server: string, name: string])[] = []
+  const named = `select schemaname as name from pg_tables where tablename = 'holdfast_schema' and schemaname like '${schema}%'`
+  for (const server of servers)
+    for (const { name } of await query<{ name: string }>(server, named)) stores.push([server, name])
+  expect(new Set(stores.map(([server]) => server)).size).toBe(3)
+  // The schedules make their table too large for an index that blocks its writers.
+  for (const [server, name] of stores)
+    await query(
+      server,
+      `set citus.enable_ddl_propagation = off;
+      alter table ${name}.holdfast_id_counter drop column server_run;
+      drop index ${name}.holdfast_work_schedule_key;
+      update ${name}.holdfast_schema set version = 1;
+      insert into ${name}.holdfast_work_schedule (name, last_tick_ms, cron, timezone, input)
+      select n, 0, '0 0 * * *', 'UTC', repeat('1', 1000) from generate_series(1, 2000) as n`,
+    )
+
+  const shop = connect('pg')
+  await shop.migrate()
+  await open('pg', url, { schema: `${schema}_central` }).migrate()
+  for (const [server, name] of stores) {
+    await query(server, `select server_run from ${name}.holdfast_id_counter`)
+    const index = `select indisvalid from pg_index where indexrelid = '${name}.holdfast_work_schedule_key'::regclass`
+    expect(await query(server, index)).toEqual([{ indisvalid: true }])
+    expect(
+      await query(server, `select from pg_dist_partition where logicalrelid::text like '${name}.%'`),
+    ).toEqual([])
+  }
+  await shop.worker().start()
+  await placeOrders(shop, range(0, 8))
+  await expectOnce([url], table, range(0, 8))
+})
+
 it('rejects tables that predate Citus until they are migrated, and always rejects a distributed schema', async () => {
   const { schema, table } = await startCluster()
   const write = () => open('pg', url, { schema }).once({ idempotencyKey: 'k' }, () => 1)
