@@ -10,6 +10,7 @@ import type { Store } from '../store/store.ts'
 import { usageError } from './cli-error.ts'
 import { type Invocation, type OptionSpec, textValue } from './command.ts'
 import { importModule } from './loader/import-module.ts'
+import { loadEnvFile } from './read-text.ts'
 
 export const CONFIG_OPTION: OptionSpec = {
   type: 'string',
@@ -66,7 +67,7 @@ export function findConfig(invocation: Invocation): string | undefined {
  * @throws CliError if the file cannot be loaded or does not export a worker
  */
 export async function withConfig<T>(file: string, use: (config: Config) => Promise<T>): Promise<T> {
-  if (existsSync('.env')) process.loadEnvFile()
+  loadEnvFile()
   const { default: exported } = await importModule(file)
   // TypeScript that runs as CommonJS has its default export one level deeper.
   const worker = ((exported as { default?: unknown } | undefined)?.default ?? exported) as Worker &

@@ -1,6 +1,5 @@
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { parseEnv } from 'node:util'
 import { readDatabase } from '../admin/queries/database.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
@@ -22,8 +21,8 @@ import {
   selectedStore,
   withConfig,
 } from './config.ts'
-import type { Io } from './io.ts'
 import { loadDriver } from './load-driver.ts'
+import { readEnvFile } from './read-text.ts'
 import { loadSqlite } from './sqlite-driver.ts'
 import { terminalText } from './terminal-text.ts'
 
@@ -159,7 +158,7 @@ export async function describeDatabase({ file, store, shard }: ConfiguredStore):
 export function withApplicationAddress(invocation: Invocation): Invocation {
   const { io } = invocation
   if (io.env.HOLDFAST_STORE || textValue(invocation, 'store') !== undefined) return invocation
-  const saved: Io['env'] = existsSync('.env') ? parseEnv(readFileSync('.env', 'utf8')) : {}
+  const saved = readEnvFile()
   const url = io.env.DATABASE_URL ?? saved.DATABASE_URL
   const HOLDFAST_STORE =
     saved.HOLDFAST_STORE ?? (/^(?:postgres(?:ql)?|sqlite):/i.test(url ?? '') ? url : undefined)

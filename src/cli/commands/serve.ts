@@ -1,6 +1,6 @@
-import { existsSync } from 'node:fs'
 import { deferred } from '../../core/time/deferred.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
+import { loadEnvFile } from '../read-text.ts'
 import type { Opened } from '../serve/start-serving.ts'
 import { terminalText } from '../terminal-text.ts'
 
@@ -30,7 +30,7 @@ export const serveCommand: Command = {
       import('../serve/config.ts'),
       import('../serve/start-serving.ts'),
     ])
-    if (existsSync('.env')) process.loadEnvFile()
+    loadEnvFile()
     const config = readServeConfig(positionals[0] ?? 'holdfast.json', io.env)
     const opened: Opened = { closers: [], stores: [] }
     const ended = deferred<string | undefined>()

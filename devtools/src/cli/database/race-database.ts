@@ -1,7 +1,8 @@
 /** Chooses the database for race tests. Starts a temporary server if the user has not configured one. */
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server } from 'node:net'
+import { readTextFile } from 'holdfast/internal'
 import { CliError, EXIT, type Invocation, storeAddress, textValue, usageError } from 'holdfast/internal/cli'
 import { findPostgres, HOW_TO_INSTALL } from '../../postgres/binaries.ts'
 import type { Race } from '../../race/index.ts'
@@ -171,7 +172,7 @@ function hasNoAddress(options: Readonly<Record<string, unknown>> | undefined): b
 function isNamed(env: Invocation['io']['env']): boolean {
   if (isAnySet(env, NAMES)) return true
   const pattern = new RegExp(`^\\s*(?:export\\s+)?(?:${NAMES.join('|')})\\s*=\\s*\\S`, 'm')
-  return existsSync('.env') && pattern.test(readFileSync('.env', 'utf8'))
+  return existsSync('.env') && pattern.test(readTextFile('.env'))
 }
 
 /** Derives the PG* variables from DATABASE_URL if none is set, because `new pg.Pool()` ignores the URL. */

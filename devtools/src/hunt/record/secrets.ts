@@ -1,8 +1,8 @@
 /** Keeps the values of secret environment variables out of race files and reports. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseEnv } from 'node:util'
-import { HoldfastError } from 'holdfast/internal'
+import { HoldfastError, readTextFile } from 'holdfast/internal'
 
 /** The names and values of secret variables. If a name occurs several times, its first value is the one in effect. */
 export type Secrets = readonly (readonly [name: string, value: string])[]
@@ -22,9 +22,7 @@ export function secretsIn(env: Readonly<Record<string, string | undefined>>): Se
 export function secretsInFiles(folder: string): Secrets {
   return readdirSync(folder, { withFileTypes: true })
     .filter((entry) => entry.isFile() && /^\.env($|\.(?!example|sample|template))/.test(entry.name))
-    .flatMap(({ name }) =>
-      secretsIn(parseEnv(readFileSync(join(folder, name), 'utf8')) as Record<string, string>),
-    )
+    .flatMap(({ name }) => secretsIn(parseEnv(readTextFile(join(folder, name))) as Record<string, string>))
 }
 
 /** The forms in which a secret may appear in a request or a row. */

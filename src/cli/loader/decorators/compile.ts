@@ -7,6 +7,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
+import { readTextFile } from '../../../core/text/text-file.ts'
 
 type CompilerOptions = Readonly<Record<string, unknown>>
 type ModuleFormat = 'module' | 'commonjs'
@@ -23,7 +24,7 @@ const configs = new Map<string, CompilerOptions>()
 /** Compiles a file to JavaScript. Returns undefined if the file does not need decorator metadata. */
 export function compileDecorated(path: string, format: ModuleFormat): string | undefined {
   if (!/\.[cm]?ts$/.test(path) || /[\\/]node_modules[\\/]/.test(path)) return undefined
-  const text = readFileSync(path, 'utf8')
+  const text = readTextFile(path)
   const config = DECORATOR.test(text) ? findUp(path, 'tsconfig.json') : undefined
   const compiler = config === undefined ? undefined : compilerOf(config)
   if (config === undefined || compiler === undefined) return undefined
@@ -48,7 +49,7 @@ export function formatOf(path: string): ModuleFormat {
   if (path.endsWith('.mts')) return 'module'
   if (path.endsWith('.cts')) return 'commonjs'
   const manifest = findUp(path, 'package.json')
-  const { type } = manifest === undefined ? {} : JSON.parse(readFileSync(manifest, 'utf8'))
+  const { type } = manifest === undefined ? {} : JSON.parse(readTextFile(manifest))
   return type === 'module' ? 'module' : 'commonjs'
 }
 

@@ -1,6 +1,6 @@
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { errorText, HoldfastError } from 'holdfast/internal'
+import { errorText, HoldfastError, readTextFile } from 'holdfast/internal'
 
 /** Maps the id of each accepted finding or coverage gap to the user's reason why it should not fail the build. */
 export type Accepted = ReadonlyMap<string, string>
@@ -18,7 +18,7 @@ export function readAccepted(folder: string): Accepted {
   if (!existsSync(file)) return new Map()
   let given: unknown
   try {
-    given = JSON.parse(readFileSync(file, 'utf8'))
+    given = JSON.parse(readTextFile(file))
   } catch (error) {
     throw invalid(errorText(error))
   }
