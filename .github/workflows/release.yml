@@ -22,7 +22,8 @@ jobs:
         with:
           node-version: 24
       - name: Check the advisories of the npm packages' dependencies
-        run: npm audit --workspaces --omit=dev --omit=peer
+        # `--include=prod` replaces the `include=dev` of .npmrc, which would win over `--omit=dev`.
+        run: npm audit --workspaces --include=prod --omit=dev --omit=peer
       - name: Check the advisories of the oldest and the newest dependencies that the Python package allows
         run: |
           for resolution in lowest-direct highest; do
