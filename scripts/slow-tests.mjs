@@ -35,7 +35,7 @@ const RELATED_TESTS = [
   [/^docs\/how-to\/scaling\/|^src\/cli\/import\//, `${HOLDFAST}/messaging/broker/kafka/growth`],
   [/^examples\//, 'test/system/examples'],
   [/^examples\/food-delivery\//, 'test/system/demo'],
-  [/^scripts\/(build|prepack)|package\.json$/, 'test/system/package'],
+  [/^scripts\/(build|prepack)|package\.json$|^\.npmrc$|^docs\/tutorial\/install/, 'test/system/package'],
   [/^test\/(support|contracts)\/|^vitest\.config\.ts$|^package-lock\.json$/, DEVTOOLS, HOLDFAST],
 ]
 

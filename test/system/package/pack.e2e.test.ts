@@ -1,16 +1,16 @@
 /**
- * Packs both packages with the README's own lines, and uses the production package with each supported Node version.
+ * Packs both packages, and uses the production package with each supported Node version.
  * @module-tag slow
  */
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { INSTALL_MS, nodeBinary } from '#support/node-binary'
+import { usersEnvironment } from '#support/packages/git-install'
 import { LONG_WAIT_MS } from '#support/time/limits'
-import { readBlocks } from '../docs/blocks.ts'
 
 // This file downloads packages. See `offline` in vitest.config.ts.
 process.env.NODE_EXTRA_CA_CERTS = process.env.HOLDFAST_TEST_CA_CERTS ?? ''
@@ -50,32 +50,17 @@ const scripts = {
 }
 
 const application = tempFolder('application')
-afterAll(() => {
-  application.remove()
-  for (const name of ['holdfast', 'holdfast-devtools'])
-    rmSync(join(root, `${name}-${version}.tgz`), { force: true })
-})
+afterAll(application.remove)
 /** The packages that come with the production package. */
 let installedPackages: string[] = []
 
-const readme = readFileSync(join(root, 'README.md'), 'utf8')
-const blockOf = (info: string): string =>
-  readBlocks(readme).find((block) => block.info === info)?.text ?? 'false'
-/** A user's environment names no database, and has no settings of the npm script that runs this test. */
-const env = Object.fromEntries(
-  Object.entries(process.env).filter(
-    ([name]) => !/^(PG|DATABASE_URL$|HOLDFAST_|npm_(?!config_registry))/.test(name),
-  ),
-)
+const env = usersEnvironment()
 
 beforeAll(() => {
   // The build is current, so `prepack` does not rebuild while other tests use it.
-  env.HOLDFAST = run('bash', ['-ec', `${blockOf('sh pack')}\necho "$HOLDFAST"`], root)
-    .trim()
-    .split('\n')
-    .at(-1)
+  run('npm', ['pack', '--workspaces', '--pack-destination', application.path], root)
   run('npm', ['init', '-y'], application.path)
-  run('npm', ['install', `${env.HOLDFAST}/holdfast-${version}.tgz`], application.path)
+  run('npm', ['install', `./holdfast-${version}.tgz`], application.path)
   installedPackages = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
   run(
     'npm',
