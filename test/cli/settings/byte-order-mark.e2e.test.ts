@@ -6,8 +6,8 @@ import { expect, it, onTestFinished } from 'vitest'
 import { linkPackages } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { until } from '#support/wait'
-import { formatOf } from '../../src/cli/loader/decorators/compile.ts'
-import { main, runHoldfast } from './process.ts'
+import { formatOf } from '../../../src/cli/loader/decorators/compile.ts'
+import { main, runHoldfast } from '../process.ts'
 
 function projectWith(files: Record<string, string>) {
   const folder = tempFolder('byte-order-mark')
