@@ -1,0 +1,18 @@
+/**
+ * What a team does when it upgrades. The tests change nothing else in the previous release's programs, and
+ * upgrade-steps.test.ts checks that these steps are exactly those of the changelog.
+ */
+import { changelogSteps } from './changelog.ts'
+
+/** The key is the step's heading in the changelog. Its function must make the change that the step's `diff` shows. */
+export const EDITS: Readonly<Record<string, (text: string) => string>> = {
+  'Replace `--store embedded-postgres` with `--store temporary`': (text) =>
+    text.replaceAll('--store embedded-postgres', '--store temporary'),
+}
+
+/** Applies every edit to a page, a program or a command. */
+export const upgraded = (text: string): string =>
+  Object.values(EDITS).reduce((done, edit) => edit(done), text)
+
+/** The commands that the changelog tells operators to run on each store before they deploy. */
+export const deployCommands = (): string[] => changelogSteps().flatMap(({ commands }) => commands)
