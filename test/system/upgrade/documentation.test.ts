@@ -1,0 +1,110 @@
+/**
+ * Runs the previous release's own tests of its README and tutorials. They run in a copy of its commit, whose
+ * pages have had the changelog's upgrade steps, and whose packages are those of this checkout.
+ */
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
+import { beforeAll, expect, inject, it, type TestContext } from 'vitest'
+import type { JsonTestResults } from 'vitest/node'
+import { root } from '#support/checkout'
+import { CACHE, extractPreviousRelease, PREVIOUS, usersEnv } from './previous-release.ts'
+import { upgraded } from './upgrade-steps.ts'
+
+const copy = join(CACHE, 'documentation')
+const inCopy = (path: string): string => join(copy, path)
+
+/** Like the release's own CI, a short run omits the tests with the tag `slow`: those of Django and FastAPI. */
+const IS_SHORT = Boolean(process.env.HOLDFAST_TEST_SHORT)
+const isWanted = (file: string): boolean =>
+  !IS_SHORT || !/@module-tag +slow/.test(readFileSync(inCopy(file), 'utf8'))
+
+/** What the tutorials install. The release's own list also has its linters, which are slow to install. */
+const PYTHON_PACKAGES = IS_SHORT
+  ? 'thriftpy2'
+  : 'alembic asyncpg django fastapi gunicorn psycopg[binary] sqlalchemy[asyncio] thriftpy2 uvicorn'
+
+/** The Python tutorials also have a test of a long backlog, which follows no page. */
+const NOT_OF_A_PAGE = 'works off a backlog'
+
+beforeAll(() => {
+  mkdirSync(copy, { recursive: true })
+  // .cache has the virtual environment of Python.
+  for (const name of readdirSync(copy)) if (name !== '.cache') rmSync(inCopy(name), { recursive: true })
+  extractPreviousRelease(copy)
+  applyUpgradeSteps()
+  linkNewPackages()
+  packNewPackages()
+  writeFileSync(inCopy('clients/python/requirements-test.txt'), PYTHON_PACKAGES.replaceAll(' ', '\n'))
+})
+
+it.concurrent.for(Object.entries(PREVIOUS.documentationTests))(
+  "passes the previous release's tests of its pages in the project %s",
+  { timeout: 900_000 },
+  async ([project, all], context) => {
+    const files = all.filter(isWanted)
+    expect(files).not.toEqual([])
+    const { code, output, report } = await runOldTests(project, files, context)
+    expect(code, output).toBe(0)
+    const { testResults }: JsonTestResults = JSON.parse(readFileSync(report, 'utf8'))
+    expect(testResults.map(({ name }) => relative(copy, name)).sort()).toEqual([...files].sort())
+    for (const { assertionResults } of testResults) {
+      const wanted = assertionResults.filter(({ title }) => !title.includes(NOT_OF_A_PAGE))
+      expect([...new Set(wanted.map(({ status }) => status))]).toEqual(['passed'])
+    }
+  },
+)
+
+function applyUpgradeSteps(): void {
+  // The test of the microservices tutorial compares the page's programs with that example.
+  const inFolders = ['docs/tutorial', 'examples/microservices'].flatMap((folder) =>
+    readdirSync(inCopy(folder)).map((name) => `${folder}/${name}`),
+  )
+  for (const path of ['README.md', 'clients/python/README.md', ...inFolders].map(inCopy))
+    writeFileSync(path, upgraded(readFileSync(path, 'utf8')))
+}
+
+/** The copy is never built, so a program that it starts can only find the new packages. */
+function linkNewPackages(): void {
+  mkdirSync(inCopy('node_modules'))
+  for (const name of readdirSync(join(root, 'node_modules'))) {
+    if (name.startsWith('.vite')) continue // caches of the run that is in progress
+    const target =
+      name === 'holdfast-test-support' ? inCopy('test/support') : join(root, 'node_modules', name)
+    symlinkSync(target, inCopy(`node_modules/${name}`))
+  }
+  symlinkSync(join(root, 'dist'), inCopy(`${PREVIOUS.library}/dist`))
+  rmSync(inCopy('clients/python/src'), { recursive: true })
+  symlinkSync(join(root, 'clients/python/src'), inCopy('clients/python/src'))
+}
+
+/** The README would pack the copy. It gets this checkout's tarballs instead, under the names that it installs. */
+function packNewPackages(): void {
+  const folder = inCopy('tarballs')
+  mkdirSync(folder)
+  const options = { cwd: root, env: usersEnv(), stdio: 'pipe' } as const
+  execFileSync('npm', ['pack', '--pack-destination', folder, '.', './devtools'], options)
+  for (const name of readdirSync(folder))
+    renameSync(join(folder, name), join(folder, name.replace(/\d.*(?=\.tgz$)/, PREVIOUS.version)))
+  const readme = readFileSync(inCopy('README.md'), 'utf8')
+  const command = /(?<=^```sh pack\n).*/m
+  expect(readme).toMatch(command)
+  writeFileSync(inCopy('README.md'), readme.replace(command, 'export HOLDFAST="$PWD/tarballs"'))
+}
+
+async function runOldTests(project: string, files: readonly string[], { onTestFinished }: TestContext) {
+  const report = inCopy(`${project}.json`)
+  const args = [
+    ...['node_modules/vitest/vitest.mjs', 'run', `--project=${project}`, ...files],
+    ...[`--testNamePattern=^(?!.*${NOT_OF_A_PAGE})`, '--reporter=minimal', '--reporter=json'],
+    `--outputFile.json=${report}`,
+  ]
+  const env = { ...usersEnv(), HOLDFAST_TEST_POSTGRES_URL: inject('postgresUrl') }
+  const child = spawn(process.execPath, args, { cwd: copy, env, stdio: ['ignore', 'pipe', 'pipe'] })
+  onTestFinished(() => void child.kill())
+  let output = ''
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += String(text)))
+  const [code] = await once(child, 'close')
+  return { code, output, report }
+}
