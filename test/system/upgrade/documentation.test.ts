@@ -28,6 +28,9 @@ const PYTHON_PACKAGES = IS_SHORT
 /** The Python tutorials also have a test of a long backlog, which follows no page. */
 const NOT_OF_A_PAGE = 'works off a backlog'
 
+/** The old tests had the machine to themselves, but here they share it with the other tests of the upgrade. */
+const OLD_TEST_MS = 1_200_000
+
 beforeAll(() => {
   mkdirSync(copy, { recursive: true })
   // .cache has the virtual environment of Python.
@@ -41,7 +44,7 @@ beforeAll(() => {
 
 it.concurrent.for(Object.entries(PREVIOUS.documentationTests))(
   "passes the previous release's tests of its pages in the project %s",
-  { timeout: 900_000 },
+  { timeout: 2 * OLD_TEST_MS },
   async ([project, all], context) => {
     const files = all.filter(isWanted)
     expect(files).not.toEqual([])
@@ -98,6 +101,7 @@ async function runOldTests(project: string, files: readonly string[], { onTestFi
   const args = [
     ...['node_modules/vitest/vitest.mjs', 'run', `--project=${project}`, ...files],
     ...[`--testNamePattern=^(?!.*${NOT_OF_A_PAGE})`, '--reporter=minimal', '--reporter=json'],
+    `--testTimeout=${OLD_TEST_MS}`,
     `--outputFile.json=${report}`,
   ]
   const env = { ...usersEnv(), HOLDFAST_TEST_POSTGRES_URL: inject('postgresUrl') }
