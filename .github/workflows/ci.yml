@@ -45,6 +45,11 @@ jobs:
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The step upgrade builds the previous release from the history. The 0 is quoted, because the number counts as false.
+          fetch-depth: ${{ matrix.step == 'upgrade' && '0' || '1' }}
+      # In a container, the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - if: matrix.step == 'hunt-toolchains' || matrix.step == 'server-versions'
         uses: actions/setup-go@v6
         with:
