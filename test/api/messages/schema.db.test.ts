@@ -27,7 +27,7 @@ it.each([
     else await pool.query(await migrationSql(hf))
     const grants = async () => (await pool.query(GRANTS, [schema ?? 'holdfast'])).rows
     expect(await grants()).toEqual([])
-    expect(await migrationSql(hf, { outsideTransaction: true })).toBe('')
+    expect(await migrationSql(hf, { outsideTransaction: true })).toContain('create index concurrently')
 
     const outbox = `"${(schema ?? 'holdfast').replaceAll('"', '""')}".holdfast_outbox`
     await pool.query(`grant insert on ${outbox} to ${role}`)

@@ -138,7 +138,7 @@ describe('isolation levels of PostgreSQL', () => {
       const done = await Promise.all(
         Array.from({ length: 6 }, () => migrate(postgres(strict.pool), migrations)),
       )
-      expect(done.flat()).toHaveLength(1)
+      expect(done.flat().sort()).toEqual(migrations.map(({ version }) => `version ${version}`))
     } finally {
       await strict.drop()
     }
