@@ -39,9 +39,13 @@ const SYSTEMS: Readonly<Record<string, (url: string) => Promise<System>>> = {
     return {
       pool,
       placeOrder: (id) =>
-        hf.once({ idempotencyKey: `order-${id}` }, async (tx) => void (await tx.query(INSERT, [id])), {
-          timeoutMs: TIMEOUT_MS,
-        }),
+        hf.once(
+          { scope: 'shop', idempotencyKey: `order-${id}` },
+          async (tx) => void (await tx.query(INSERT, [id])),
+          {
+            timeoutMs: TIMEOUT_MS,
+          },
+        ),
       close: () => hf.close(),
     }
   },

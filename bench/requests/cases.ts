@@ -48,7 +48,7 @@ export function withHoldfast(library: Library, hf: Holdfast<Foreign>): Requests 
     transfer: (client) => hf.transaction((tx) => transfer({ ...library, lockWallets: lock }, tx, client)),
     once() {
       const order = newOrder()
-      return hf.once({ idempotencyKey: randomUUID(), input: order }, async (tx) => {
+      return hf.once({ scope: 'shop', idempotencyKey: randomUUID(), input: order }, async (tx) => {
         await library.insert(tx, order.value)
         await topic.publish(tx, 'sent', order)
         return 'placed'

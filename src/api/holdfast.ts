@@ -200,7 +200,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * @throws DATA_ERASED if an operator has erased the stored result. `work` has not run again.
    * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.
    * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost. Repeat the call with the same key.
-   * @throws CONFIG_INVALID if it is called inside the callback of another transaction
+   * @throws CONFIG_INVALID if it needs a `scope`, or is called inside the callback of another transaction
    * @see Leach, "Implementing Stripe-like idempotency keys in Postgres" (2017)
    * @example
    * ```ts

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
+import { workerCode } from '../core/diagnostics/worker-code.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
@@ -13,6 +14,7 @@ import {
   resolveOptions,
   storedName,
 } from '../core/validation/option-schemas.ts'
+import { isInSupervisedCallback } from '../primitives/callback/run-application-code.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/expiry.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import {
@@ -28,6 +30,17 @@ import type { WriteIdentity } from '../work/attempts/application-function.ts'
 import { runningStep } from '../work/attempts/single-attempt.ts'
 import type { Internals } from './internals.ts'
 
+/**
+ * The `scope` of `once` whose keys all callers share. Use it only if no client can choose the key, as with the id of a
+ * webhook whose signature you have checked. Calls without a scope, in a job or a step, use these keys too.
+ *
+ * @example
+ * ```ts
+ * await hf.once({ scope: ALL_CALLERS, idempotencyKey: 'import of 2027-01' }, (tx) => createOrder(tx, input))
+ * ```
+ */
+export const ALL_CALLERS: unique symbol = Symbol.for('holdfast.once.all-callers')
+
 export interface OnceRequest {
   /**
    * Identifies the request. The client must send the same key each time that it repeats the request, and a
@@ -35,11 +48,11 @@ export interface OnceRequest {
    */
   readonly idempotencyKey: string
   /**
-   * The owner of the key, such as a user or a tenant. Each scope has its own keys. Set it if clients choose
-   * their keys, because one user could otherwise read another's result by guessing a key. At most 160
-   * characters. Default: one scope for all callers.
+   * The owner of the key, such as a user or a tenant. Each scope has its own keys, so that one user cannot
+   * read another's result by guessing a key. At most 160 characters. It is required, except in a job, a step or a
+   * handler. Default there: `ALL_CALLERS`.
    */
-  readonly scope?: string
+  readonly scope?: string | typeof ALL_CALLERS
   /**
    * The arguments of the operation. If a later call has the same key but another input, it throws
    * IDEMPOTENCY_KEY_REUSED instead of returning the wrong result. Only a hash is stored, and the order of object keys
@@ -92,20 +105,27 @@ export async function once<Tx, T>(
 /** @throws CONFIG_INVALID */
 export function checkOnce(subject: string, request: OnceRequest, work: unknown): void {
   resolveOptions(subject, RequestSchema, request)
-  checkArguments(
-    subject,
-    isFunction('the work', work),
-    // A missing user id must not select the scope that all callers share.
-    !('scope' in request) ||
-      ((request.scope ?? '') === ''
-        ? 'scope is undefined or empty; omit it to share keys among all callers'
-        : isScope('scope', request.scope)),
-  )
+  checkArguments(subject, isFunction('the work', work), checkScope(request))
+}
+
+function checkScope(request: OnceRequest): Check {
+  const remedy = 'pass the user who has sent the key, or ALL_CALLERS if no client can choose it'
+  // The keys of background work come from the application itself.
+  if (!('scope' in request))
+    return workerCode().get()?.hasEnded === false || isInSupervisedCallback() || `scope is missing; ${remedy}`
+  // A missing user id must not select the scope that all callers share.
+  if ((request.scope ?? '') === '') return `scope is undefined or empty; ${remedy}`
+  return request.scope === ALL_CALLERS || isScope('scope', request.scope)
+}
+
+/** The keys of all callers are stored with an empty scope. */
+function storedScope({ scope }: OnceRequest): string {
+  return typeof scope === 'string' ? scope : ''
 }
 
 /** Identifies the write of a call for `reportToAttempt`. */
-export function identityOfOnce({ scope = '', idempotencyKey }: OnceRequest): WriteIdentity {
-  return ['once', scope, idempotencyKey]
+export function identityOfOnce(request: OnceRequest): WriteIdentity {
+  return ['once', storedScope(request), request.idempotencyKey]
 }
 
 /** Applies the rules that `hf.once` and `twoPhase.once` share. `transaction` calls `work`. */
@@ -151,7 +171,7 @@ function noteCall(
 ): (() => void) | undefined {
   const attempt = runningStep.get()
   if (attempt === undefined) return undefined
-  const { idempotencyKey, scope = '', input } = request
+  const { idempotencyKey, input } = request
   checkArguments(
     subject,
     attempt.stepKey !== idempotencyKey ||
@@ -160,7 +180,7 @@ function noteCall(
   attempt.onceCalls ??= new Map()
   const calls = attempt.onceCalls.get(store) ?? new Map<string, string>()
   attempt.onceCalls.set(store, calls)
-  const name = `${scope}\0${idempotencyKey}`
+  const name = `${storedScope(request)}\0${idempotencyKey}`
   const code = String(work)
   if (!calls.has(name)) {
     calls.set(name, code)
@@ -199,7 +219,8 @@ export async function runOnce<T>(
   transaction: KeyTransaction<T>,
   { chosenBy, retentionMs }: { readonly chosenBy: keyof typeof ONCE_SCOPES; readonly retentionMs: number },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
-  const { idempotencyKey: key, scope = '', input } = request
+  const { idempotencyKey: key, input } = request
+  const scope = storedScope(request)
   const hash = hashOf(input)
   const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await transaction(async (tx, work) => {

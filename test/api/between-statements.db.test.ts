@@ -119,10 +119,10 @@ it('runs the work of once or returns its stored result, while the cleanup delete
   const outcomes = await opened.atEachRoundTrip({
     async prepare(number) {
       hasBegunWork = false
-      await other.once({ idempotencyKey: idOf(number) }, () => 'first')
+      await other.once({ scope: 'test', idempotencyKey: idOf(number) }, () => 'first')
     },
     call: (number) =>
-      hf.once({ idempotencyKey: idOf(number) }, () => {
+      hf.once({ scope: 'test', idempotencyKey: idOf(number) }, () => {
         hasBegunWork = true // it has locked its new record
         return 'second'
       }),

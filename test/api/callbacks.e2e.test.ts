@@ -215,9 +215,13 @@ it("runs each callback once under its tenant's database role, using the SQL from
         .then((started) => started.signal(tx, 'go', 1)),
   })
   await tenant.run('acme', () =>
-    hf.once({ idempotencyKey: 'k' }, (tx) => insert(tx).then(() => topic.publish(tx, 'paid', 1)), {
-      isolation: 'serializable',
-    }),
+    hf.once(
+      { scope: 'test', idempotencyKey: 'k' },
+      (tx) => insert(tx).then(() => topic.publish(tx, 'paid', 1)),
+      {
+        isolation: 'serializable',
+      },
+    ),
   )
   await hf.worker([job, consumer]).drain().finally(hf.close)
   expect([await shop.rows(), ...levels]).toEqual([3, 'serializable', 'read committed', 'read committed'])

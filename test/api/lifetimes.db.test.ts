@@ -39,7 +39,7 @@ describe.each(inThisRun(storeKinds))('retention on %s', (kind) => {
       rate: { limit: 1, perMs: 90 * DAY_MS },
     })
     const kept = hf.saga('kept', async () => {}, { retentionMs: false })
-    await hf.once({ idempotencyKey: 'k' }, () => 1)
+    await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 1)
     await (await pay.start(hf, undefined)).signal('note')
     await kept.start(hf, undefined)
     await hf.worker([pay, kept, orders.consumer('bank', { paid }, days(90))]).drain()
@@ -118,7 +118,7 @@ describe.each(inThisRun(storeKinds))('retention on %s', (kind) => {
 
   it('drain() deletes expired rows even while it is still busy with work', async () => {
     await using db = await freshHoldfast(kind, { once: { retentionMs: 0 } })
-    await db.hf.once({ idempotencyKey: 'k' }, () => 1)
+    await db.hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 1)
     await db.query(`update ${prefix}_idempotency_record set recorded_at_ms = 1`)
     const released = new AbortController()
     const busy = db.hf.saga('busy', (s) => s.step('work', () => aborted(released.signal)))

@@ -112,7 +112,7 @@ describe('long SQLite transactions that are allowed', () => {
         hf.job(
           'work',
           async (_, { idempotencyKey, signal }) => {
-            await hf.once({ idempotencyKey }, long)
+            await hf.once({ scope: 'test', idempotencyKey }, long)
             await sleep(50, undefined, { signal })
           },
           retry(n),

@@ -119,7 +119,7 @@ describe.each(storeKinds)("an HTTP client's response object, which cannot be sto
     await hf.worker([job, saga]).drain()
 
     for (const handle of started) await expect(handle.result()).rejects.toThrow('$.response.request')
-    await expect(hf.once({ idempotencyKey: 'k' }, write)).rejects.toThrow('$.response.request')
+    await expect(hf.once({ scope: 'test', idempotencyKey: 'k' }, write)).rejects.toThrow('$.response.request')
     expect([runs, await effects(), await leaks()]).toEqual([3, [], []])
   })
 
@@ -133,7 +133,7 @@ describe.each(storeKinds)("an HTTP client's response object, which cannot be sto
       () => saga.start(hf, value),
       () => waiting.signal('answer', value),
       () => hf.transaction((tx) => topic.publish(tx, 'answered', value)),
-      () => hf.once({ idempotencyKey: 'k', input: value }, () => 1),
+      () => hf.once({ scope: 'test', idempotencyKey: 'k', input: value }, () => 1),
     ])
       await expect(call()).rejects.toMatchObject({
         code: 'PAYLOAD_INVALID',

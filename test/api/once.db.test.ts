@@ -1,5 +1,7 @@
-import { type OwnTransaction, sql } from 'holdfast'
+import { ALL_CALLERS, type OwnTransaction, sql } from 'holdfast'
+import { sagaStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
+import * as v from 'valibot'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import { inThisRun, storeKinds } from '#support/stores'
@@ -25,18 +27,21 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
 
   it('returns the stored result to a repeated call, including dates, bigints and bytes', async () => {
     const row = { at: new Date(5), cents: 2n ** 60n, pdf: Buffer.from('x'), note: null }
-    const place = () => db.hf.once({ idempotencyKey: 'row' }, (tx) => debit(tx).then(() => row))
+    const place = () =>
+      db.hf.once({ scope: 'test', idempotencyKey: 'row' }, (tx) => debit(tx).then(() => row))
     expect([await place(), await place()]).toStrictEqual([row, row])
     expect(await debits()).toBe(1)
   })
 
   it('returns undefined to a repeated call if the callback returned nothing', async () => {
-    const place = () => db.hf.once({ idempotencyKey: 'void' }, async (tx) => void (await debit(tx)))
+    const place = () =>
+      db.hf.once({ scope: 'test', idempotencyKey: 'void' }, async (tx) => void (await debit(tx)))
     expect([await place(), await place(), await debits()]).toEqual([undefined, undefined, 1])
   })
 
   it('rejects the key with another input, and ignores the order of object keys', async () => {
-    const place = (input: unknown) => db.hf.once({ idempotencyKey: 'input', input }, (tx) => debit(tx))
+    const place = (input: unknown) =>
+      db.hf.once({ scope: 'test', idempotencyKey: 'input', input }, (tx) => debit(tx))
     await place({ seats: 2, at: new Date(5) })
     await place({ at: new Date(5), seats: 2 })
     for (const other of [
@@ -63,7 +68,7 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
     const saga = db.hf.saga('takes anything', async (_, _input: unknown) => {})
     for (const input of hidden)
       for (const call of [
-        () => db.hf.once({ idempotencyKey: 'hidden', input }, (tx) => debit(tx)),
+        () => db.hf.once({ scope: 'test', idempotencyKey: 'hidden', input }, (tx) => debit(tx)),
         () => saga.start(db.hf, input),
       ])
         await expect(call()).rejects.toMatchObject({
@@ -78,17 +83,58 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
     await expect(db.hf.once(request, (tx) => debit(tx))).rejects.toThrow('scope')
   })
 
+  it('rejects a call without a scope, even in a transaction of another database', async () => {
+    await using other = await freshHoldfast(kind)
+    const place = () => db.hf.once({ idempotencyKey: 'checkout-1' }, (tx) => debit(tx))
+    for (const call of [place, () => other.hf.transaction(place)])
+      await expect(call()).rejects.toMatchObject({
+        code: 'CONFIG_INVALID',
+        message: expect.stringContaining('scope is missing'),
+      })
+    expect(await debits()).toBe(0)
+  })
+
+  it('needs no scope in a job, a step, a handler or a participant, whose keys are those of ALL_CALLERS', async () => {
+    await using other = await freshHoldfast(kind)
+    const { hf } = other
+    const place = (idempotencyKey: string) =>
+      db.hf.once({ idempotencyKey }, (tx) => debit(tx).then(() => 'first'))
+    const topic = hf.topic('orders', { events: { placed: v.string() }, key: String })
+    const job = hf.job('job', () => place('job'))
+    const saga = hf.saga('saga', (s) => s.step('step', () => place('step')))
+    await Promise.all([job.start(hf), saga.start(hf), topic.publish(hf, 'placed', 'handler')])
+    await hf.worker([job, saga, topic.consumer('billing', { placed: (_, key) => place(key) })]).drain()
+    const step = sagaStep(hf, { schema: v.null(), do: () => place('participant') })
+    const remote = hf.saga('remote', (s) =>
+      s.http('charge', {
+        url: 'http://127.0.0.1/',
+        compensate: false,
+        input: null,
+        fetch: (...args) => step(new Request(...args)),
+      }),
+    )
+    await remote.start(hf)
+    await hf.worker([remote]).drain()
+
+    for (const idempotencyKey of ['job', 'step', 'handler', 'participant'])
+      expect(await db.hf.once({ scope: ALL_CALLERS, idempotencyKey }, () => 'again')).toBe('first')
+    expect(await debits()).toBe(4)
+  })
+
   it('throws if it is called inside another transaction', async () => {
-    const nested = db.hf.transaction(() => db.hf.once({ idempotencyKey: 'nested' }, (tx) => debit(tx)), {
-      timeoutMs: LONG_WAIT_MS,
-    })
+    const nested = db.hf.transaction(
+      () => db.hf.once({ scope: 'test', idempotencyKey: 'nested' }, (tx) => debit(tx)),
+      {
+        timeoutMs: LONG_WAIT_MS,
+      },
+    )
     await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     expect(await debits()).toBe(0)
   })
 
   it('returns the stored result after a lost reply to COMMIT', async () => {
     const place = (result: string) =>
-      db.hf.once({ idempotencyKey: 'lost' }, (tx) => debit(tx).then(() => result))
+      db.hf.once({ scope: 'test', idempotencyKey: 'lost' }, (tx) => debit(tx).then(() => result))
     failpoints.arm('store.commit.after', 'throw', { times: 1 })
     await expect(place('first')).rejects.toMatchObject({ code: 'COMMIT_UNKNOWN' })
     expect([await place('second'), await debits()]).toEqual(['first', 1])
@@ -96,7 +142,7 @@ describe.each(inThisRun(storeKinds))('hf.once on %s', (kind) => {
 
   it('forgets a key only after a worker has pruned it at the end of its retention', async () => {
     const worker = db.hf.worker([])
-    const place = () => db.hf.once({ idempotencyKey: 'old' }, (tx) => debit(tx))
+    const place = () => db.hf.once({ scope: 'test', idempotencyKey: 'old' }, (tx) => debit(tx))
     await place()
     await advance(worker, 3_000_000)
     await place()

@@ -51,7 +51,8 @@ const limits = { timeoutMs: TIMEOUT_MS }
 
 const CALLS = {
   transaction: (hf, work) => (id) => hf.transaction((tx) => work(tx, id), limits),
-  once: (hf, work) => (id) => hf.once({ idempotencyKey: `order-${id}` }, (tx) => work(tx, id), limits),
+  once: (hf, work) => (id) =>
+    hf.once({ scope: 'test', idempotencyKey: `order-${id}` }, (tx) => work(tx, id), limits),
   // Steps have a queue of their own, but then wait for a connection together with other transactions.
   'sagaStep among transactions': (hf, work) => {
     const route = sagaStep(hf, { do: (tx, id) => work(tx, id as number), ...limits })

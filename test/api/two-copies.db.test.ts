@@ -52,8 +52,8 @@ it("a job cannot skip a write by passing its key twice to the other copy's once"
   const theirs = other.holdfast(url, { log: other.silentLog })
   onTestFinished(() => theirs.close())
   const job = hf.job('write', async (_, { idempotencyKey }) => {
-    await theirs.once({ idempotencyKey }, (tx) => record(tx, 'first'))
-    await theirs.once({ idempotencyKey }, (tx) => record(tx, 'second'))
+    await theirs.once({ scope: 'test', idempotencyKey }, (tx) => record(tx, 'first'))
+    await theirs.once({ scope: 'test', idempotencyKey }, (tx) => record(tx, 'second'))
   })
   await hf.worker([job]).start()
   await expect(job.run()).rejects.toThrow('has already used its idempotencyKey')

@@ -1,6 +1,6 @@
 /** What `once` guarantees in every language. Two callers share one database, with the table `debit`. */
 import { randomUUID } from 'node:crypto'
-import type { Holdfast, OwnTransaction } from 'holdfast'
+import { ALL_CALLERS, type Holdfast, type OwnTransaction } from 'holdfast'
 import { beforeEach, describe, expect, it } from 'vitest'
 
 /** Calls `once` with work that inserts a debit, and then returns `result` or fails. */
@@ -12,7 +12,7 @@ export type OnceCaller = (
 
 export function onceIn(hf: Holdfast<OwnTransaction>): OnceCaller {
   return (request, result = null, fails = false) =>
-    hf.once(request, async (tx) => {
+    hf.once({ scope: ALL_CALLERS, ...request }, async (tx) => {
       await tx.execute("insert into debit values ('seat')")
       if (fails) throw new Error('the seat is held')
       return result

@@ -360,7 +360,7 @@ it('retries a transaction that deadlocks across nodes', async () => {
   await query(url, `insert into ${table} values (${customers[0]}), (${customers[1]})`)
   let locked = 0
   const update = (order: typeof customers) =>
-    hf.once({ idempotencyKey: order.join() }, async (tx) => {
+    hf.once({ scope: 'test', idempotencyKey: order.join() }, async (tx) => {
       for (const customer of order) {
         await run(tx, `update ${table} set updates = updates + 1 where customer = $1`, [customer])
         locked += 1
@@ -584,7 +584,7 @@ it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(
       const isRestored = `do $$ begin assert current_setting('citus.${setting}') = 'on'; end $$`
       await (isPrinted ? query(at, (await migrationSql(hf)) + isRestored) : hf.migrate())
       let runs = 0
-      for (let i = 0; i < 3; i++) await hf.once({ idempotencyKey: 'same' }, () => ++runs)
+      for (let i = 0; i < 3; i++) await hf.once({ scope: 'test', idempotencyKey: 'same' }, () => ++runs)
       expect(runs).toBe(1)
       expect(
         await query(url, `select from pg_dist_partition where logicalrelid::text like '${schema}.%'`),
@@ -632,7 +632,7 @@ it('upgrades the stores of schema version 1 on every node, and keeps them local'
 
 it('rejects tables that predate Citus until they are migrated, and always rejects a distributed schema', async () => {
   const { schema, table } = await startCluster()
-  const write = () => open('pg', url, { schema }).once({ idempotencyKey: 'k' }, () => 1)
+  const write = () => open('pg', url, { schema }).once({ scope: 'test', idempotencyKey: 'k' }, () => 1)
   const dropTriggers = () => query(url, `drop function ${schema}.holdfast_anchor cascade`)
   await open('pg', url, { schema }).migrate()
   await dropTriggers()

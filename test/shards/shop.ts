@@ -61,7 +61,7 @@ export const shopIn =
     })
     const placed = (tx: Tx, order: Order) => note(tx, order, 'invoice').then(() => checkout.start(tx, order))
     const place = (order: Order) =>
-      hf.once({ idempotencyKey: String(order.id) }, async (tx) => {
+      hf.once({ scope: 'test', idempotencyKey: String(order.id) }, async (tx) => {
         await note(tx, order, 'order')
         await orders.publish(tx, 'placed', order)
       })

@@ -267,7 +267,7 @@ it('rejects a new key inside a transaction on SQLite, instead of waiting for tha
   const [a] = await databases('sqlite')
   const shards = createShards({ stores: { a: a() }, ...byPrefix }, nothing)
   const { hf } = await shards.of('a1')
-  await expect(hf.once({ idempotencyKey: 'k' }, () => shards.of('a2'))).rejects.toThrow(
+  await expect(hf.once({ scope: 'test', idempotencyKey: 'k' }, () => shards.of('a2'))).rejects.toThrow(
     'a transaction is already open',
   )
 })

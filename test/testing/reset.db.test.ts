@@ -25,7 +25,7 @@ async function openShop(kind: StoreKind) {
   ])
   /** Each test uses the same key, id and resource, with another input and a lower token. */
   const order = (n: number) =>
-    hf.once({ idempotencyKey: 'order', input: n }, async (tx) => {
+    hf.once({ scope: 'test', idempotencyKey: 'order', input: n }, async (tx) => {
       await fence(hf, tx, { resource: 'stock', token: BigInt(10 - n), holder: 'test' })
       await mail.start(tx, n, { id: 'mail-1' })
       await orders.publish(tx, 'placed', n)

@@ -82,8 +82,8 @@ it('twoPhase.once behaves like hf.once, and the errors for nesting hf.once and a
   expect(await balances(eu, us)).toEqual([100, 100])
 
   const job = eu.hf.job('pay', async (_, { idempotencyKey }) => {
-    await both.once({ idempotencyKey }, move)
-    return both.once({ idempotencyKey }, move).catch(String)
+    await both.once({ scope: 'test', idempotencyKey }, move)
+    return both.once({ scope: 'test', idempotencyKey }, move).catch(String)
   })
   const handle = await job.start(eu.hf, undefined)
   await eu.hf.worker([job]).drain()

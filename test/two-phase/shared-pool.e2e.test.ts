@@ -49,7 +49,7 @@ describe.each(['pg', 'kysely'] as const)('with %s', (library) => {
   it.each([10, 3])('commits a burst of first transfers on a pool of %i', async (max) => {
     const { stores, entries } = await onOnePool(library, max, ['eu', 'us'])
     const both = createTwoPhase(stores.eu, stores)
-    await burst((n) => both.once({ idempotencyKey: `transfer ${n}` }, writeEach))
+    await burst((n) => both.once({ scope: 'test', idempotencyKey: `transfer ${n}` }, writeEach))
     expect(await entries()).toBe(2 * TRANSFERS)
   })
 

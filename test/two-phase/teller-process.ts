@@ -18,7 +18,7 @@ let hasMoved = false
 if (plan.killAt) failpoints.arm(plan.killAt, () => void (hasMoved && process.kill(process.pid, 'SIGKILL')))
 
 function transfer(amount: number): Promise<string> {
-  return both.once({ idempotencyKey: `transfer-${amount}`, input: amount }, async (tx) => {
+  return both.once({ scope: 'test', idempotencyKey: `transfer-${amount}`, input: amount }, async (tx) => {
     const [from, to] = amount % 2 === 0 ? [tx.eu, tx.us] : [tx.us, tx.eu]
     const receipt = crypto.randomUUID()
     for (const side of [from, to]) {

@@ -86,7 +86,7 @@ class Library:
         await settle(service.run_step(action, StepCall(id, "s", self.place, 1)))
 
     async def once(self, db, key, work, **options):
-        return await settle(self.api.once(db, key, self.function(work), **options))
+        return await settle(self.api.once(db, key, self.function(work), **{"scope": "tests", **options}))
 
     @asynccontextmanager
     async def transaction(self):

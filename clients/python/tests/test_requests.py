@@ -13,7 +13,15 @@ from django.db import connections, transaction
 from django.test import TestCase
 from support import concurrently, on, raises
 
-from holdfast_client import Step, aio, once, publish, start_work, submit
+from holdfast_client import ALL_CALLERS, Step, aio, once, publish, start_work, submit
+
+
+def test_once_needs_a_scope(stack):
+    with stack.transaction() as db:
+        with raises("CONFIG_INVALID", "scope is missing"):
+            once(db, "checkout-1", lambda: stack.insert(db, 1))
+        assert [once(db, "checkout-1", lambda n=n: n, scope=ALL_CALLERS) for n in (1, 2)] == [1, 1]
+    assert stack.sql("select id from item") == []
 
 
 def test_saves_a_start_only_with_the_commit(stack):
@@ -56,18 +64,19 @@ def test_accepts_a_datetime_as_a_delay_and_treats_the_past_as_no_delay(stack):
 
 
 def test_concurrent_once_calls_run_the_callback_only_once(stack):
-    assert (
-        concurrently(stack, lambda db: once(db, "k", lambda: stack.insert(db, 1) or "done")) == ["done"] * 4
-    )
+    def place(db):
+        return once(db, "k", lambda: stack.insert(db, 1) or "done", scope="ada")
+
+    assert concurrently(stack, place) == ["done"] * 4
     assert stack.counts("item") == [1]
 
 
 def test_rolls_back_the_key_and_the_writes_if_the_caller_catches_an_error(stack):
     with stack.transaction() as db:
         with pytest.raises(ZeroDivisionError):
-            once(db, "k", lambda: stack.insert(db, 1) or 1 / 0)
+            once(db, "k", lambda: stack.insert(db, 1) or 1 / 0, scope="ada")
         with raises("PAYLOAD_INVALID"):
-            once(db, "k", lambda: stack.insert(db, 1) or Decimal(1))
+            once(db, "k", lambda: stack.insert(db, 1) or Decimal(1), scope="ada")
     assert stack.counts("item", "holdfast_idempotency_record") == [0, 0]
 
 
@@ -76,7 +85,7 @@ def test_works_with_asyncio(stack):
     async def main():
         db = await asyncpg.connect(stack.place)
         async with db.transaction():
-            ids = {await aio.once(db, "k", lambda: aio.start_work(db, "mail")) for _ in range(2)}
+            ids = {await aio.once(db, "k", lambda: aio.start_work(db, "mail"), scope="ada") for _ in range(2)}
         await db.close()
         return [(id,) for id in ids]
 

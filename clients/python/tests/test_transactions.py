@@ -136,7 +136,7 @@ def wrapping(stack, place, work):
             if place == "handler":
                 once(db, lambda _: work(db))
             else:
-                holdfast_client.once(db, "k", lambda: work(db))
+                holdfast_client.once(db, "k", lambda: work(db), scope="ada")
             db.commit()
 
     return request

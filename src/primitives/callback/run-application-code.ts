@@ -113,6 +113,13 @@ export function runForRequest<T>(
   ).finally(() => wait.clear())
 }
 
+const supervised = new WeakSet<OwnScope>()
+
+/** True in the transaction of a handler, a job, a step or a participant, on any database. */
+export function isInSupervisedCallback(): boolean {
+  return enclosingScopes().some((scope) => supervised.has(scope))
+}
+
 async function supervise<T>(
   scopes: readonly OwnScope[],
   code: () => T,
@@ -121,7 +128,10 @@ async function supervise<T>(
   evidence.hasBegun = true
   evidence.connection = undefined // the store may repeat the transaction
   const pings: Pings = canShareTimers ? sharedPings : { open: new Map() }
-  for (const scope of scopes) pings.open.set(scope, false)
+  for (const scope of scopes) {
+    supervised.add(scope)
+    pings.open.set(scope, false)
+  }
   pings.timer ??= asBackgroundWork(() => unref(setInterval(() => pingAll(pings), PING_MS / 2)))
   try {
     // Register the scopes if they are not in the async context yet. That is the case in a two-phase commit,

@@ -80,7 +80,7 @@ function afterOtherError(callback) {
 
 const CALLED = {
   transaction: () => hf.transaction(bug),
-  once: (name) => hf.once({ idempotencyKey: name }, bug),
+  once: (name) => hf.once({ scope: 'test', idempotencyKey: name }, bug),
   lock: (name) => createLocks(hf).withLock(name, plainBug),
   branch: () => createTwoPhase(hf, { shop: hf }).transaction((tx) => bug(tx.shop)),
   replica() {

@@ -68,7 +68,9 @@ describe.each(['postgres', 'sqlite'] as const)('on %s', (kind) => {
 
   it('retries a job that calls a database without tables', async () => {
     const { hf, billing, effects, hasMetIt } = await shopAndBilling(kind)
-    const charge = hf.job('charge', () => billing.once({ idempotencyKey: 'o-1' }, note('charged')))
+    const charge = hf.job('charge', () =>
+      billing.once({ scope: 'test', idempotencyKey: 'o-1' }, note('charged')),
+    )
     await hf.worker([charge]).start()
     const job = await charge.start(hf)
     await hasMetIt(job)
@@ -140,7 +142,7 @@ it('fails a job and a plain step after their attempts if the database is never m
   let runs = 0
   const charge = () => {
     runs += 1
-    return billing.once({ idempotencyKey: 'o-1' }, note('charged'))
+    return billing.once({ scope: 'test', idempotencyKey: 'o-1' }, note('charged'))
   }
   const retry = { maxAttempts: 3 }
   const job = hf.job('charge', charge, { retry })

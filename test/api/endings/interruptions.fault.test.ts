@@ -118,7 +118,9 @@ function defineAll(hf: Database, interruption: (name: string) => Promise<void>) 
         run(context, (item) => context.transaction(`item ${item}`, (tx) => record(tx, `${name} ${item}`)))
       const inStep = (context: Tools['context']) =>
         run(context, (item) =>
-          hf.once({ idempotencyKey: `${name} ${item}` }, (tx) => record(tx, `${name} ${item}`)),
+          hf.once({ scope: 'test', idempotencyKey: `${name} ${item}` }, (tx) =>
+            record(tx, `${name} ${item}`),
+          ),
         )
       const refuse = () => Promise.reject(Object.assign(new Error('no'), { final: true }))
       const saga = (code: (s: SagaContext) => Promise<unknown>) => hf.saga(name, code)

@@ -20,7 +20,7 @@ const timeoutMs = 15_000
 const WRITE = /insert into item/
 const write = (tx: OwnTransaction) => tx.execute('insert into item default values')
 const ignore = () => {}
-const key = { idempotencyKey: 'row-8' }
+const key = { scope: 'test', idempotencyKey: 'row-8' }
 
 async function open({ onTestFinished }: TestContext, options?: { losesCancelRequests: boolean }) {
   const direct = await freshHoldfast('postgres')

@@ -75,7 +75,8 @@ describe('while the synchronous standby is absent', () => {
   it('names the standby in status and doctor, and does not end a session that waits for it', async (test) => {
     const shop = await startShop(test)
     await shop.set(STANDBY, 'absent')
-    const order = () => shop.hf.once({ idempotencyKey: 'k' }, write('order'), { timeoutMs: 300_000 })
+    const order = () =>
+      shop.hf.once({ scope: 'test', idempotencyKey: 'k' }, write('order'), { timeoutMs: 300_000 })
     const orders = Promise.all([order(), order()])
     await shop.waitFor(
       "select from pg_stat_activity where wait_event_type = 'Lock' and query_start < now() - interval '1 s'",
@@ -110,9 +111,13 @@ describe('while the synchronous standby is absent', () => {
     await shop.operator('alter role shop connection limit 14')
     await shop.set(STANDBY, 'absent')
     const order = (id: string, timeoutMs?: number) =>
-      hf.once({ idempotencyKey: id }, async (tx) => void (await orders.publish(tx, 'placed', id)), {
-        timeoutMs,
-      })
+      hf.once(
+        { scope: 'test', idempotencyKey: id },
+        async (tx) => void (await orders.publish(tx, 'placed', id)),
+        {
+          timeoutMs,
+        },
+      )
     const ids: string[] = []
     const errors: string[] = []
     await until(

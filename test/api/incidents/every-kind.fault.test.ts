@@ -153,7 +153,7 @@ it.concurrent.for(Object.entries(INCIDENTS))('has each effect once after %s', as
   }
   const requests = Promise.all([
     request('transaction', () => hf.transaction(work('transaction'), { timeoutMs })),
-    request('once', () => hf.once({ idempotencyKey: 'k' }, work('once'), { timeoutMs })),
+    request('once', () => hf.once({ scope: 'test', idempotencyKey: 'k' }, work('once'), { timeoutMs })),
     request('two-phase', () => both.transaction((tx) => work('two-phase')(tx.shop), { timeoutMs })),
   ])
   try {

@@ -138,7 +138,9 @@ describe.each(setups)('$name on $driver ($version)', (setup) => {
       await using single = await connect(setup, place.at, 1)
       const { hf } = single
       const send = () =>
-        call === 'once' ? hf.once({ idempotencyKey: call }, write(call)) : hf.transaction(write(call))
+        call === 'once'
+          ? hf.once({ scope: 'test', idempotencyKey: call }, write(call))
+          : hf.transaction(write(call))
       await hf.transaction((tx) => run(tx, 'set default_transaction_read_only = on'))
       await expect(send()).rejects.toMatchObject(OUTAGE)
       await send()

@@ -43,7 +43,7 @@ it.for(setups.filter(hasServer))('keeps its reads on the primary with $name on $
   const order = await checkout.start(hf)
   await order.signal('packed')
   await order.result()
-  for (const _ of [1, 2]) await hf.once({ idempotencyKey: 'k' }, mark('once'))
+  for (const _ of [1, 2]) await hf.once({ scope: 'test', idempotencyKey: 'k' }, mark('once'))
   await using locks = createLocks(hf)
   await locks.withLock('stock', () => hf.transaction(mark('lock')))
 

@@ -92,7 +92,9 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer', () => {
       expect.soft(failures, name).toBeLessThanOrEqual(CONNECTIONS)
       expect.soft(await primary.operator(stored), name).toHaveLength(ORDERS - failures)
     }
-    await expectRecovery('once', (id) => hf.once({ idempotencyKey: id }, (tx) => tx.execute(insert)))
+    await expectRecovery('once', (id) =>
+      hf.once({ scope: 'test', idempotencyKey: id }, (tx) => tx.execute(insert)),
+    )
     await expectRecovery('a write with COMMIT', (id) =>
       hf.transaction((tx) => orders.publish(tx, 'placed', id)),
     )

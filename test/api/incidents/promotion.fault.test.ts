@@ -21,7 +21,7 @@ it('confirms nothing that the promoted standby lacks', async (test) => {
     const both = createTwoPhase(hf, { shop: hf, bank: bank.hf })
     const send = (id: string, timeoutMs = 30_000) => [
       hf.once(
-        { idempotencyKey: `order ${id}` },
+        { scope: 'test', idempotencyKey: `order ${id}` },
         async (tx) => {
           await write(`order ${id}`)(tx)
           await orders.publish(tx, 'placed', id)
@@ -29,7 +29,7 @@ it('confirms nothing that the promoted standby lacks', async (test) => {
         { timeoutMs },
       ),
       both.once(
-        { idempotencyKey: `transfer ${id}` },
+        { scope: 'test', idempotencyKey: `transfer ${id}` },
         async (tx) => {
           await write(`debit ${id}`)(tx.shop)
           await write(`credit ${id}`)(tx.bank)

@@ -142,7 +142,7 @@ it('uses a prepared statement for every recurring query, unless the query is mar
     await Promise.all([paid.signal('paid'), cancelled.cancel(), paid.state()])
     await Promise.allSettled([paid.result(), cancelled.result()])
     await plain.schedule(hf, 1, { id: 'a', cron: DISTANT_CRON })
-    await hf.once({ idempotencyKey: `${round}` }, () => round)
+    await hf.once({ scope: 'test', idempotencyKey: `${round}` }, () => round)
     await locks.withLock('invoice', () => {})
   }
   await until(() => handled > 0)

@@ -317,7 +317,7 @@ it('a Kysely query that was never executed is not mistaken for a write', async (
   for (const run of [
     () => saga.run(),
     () => hf.transaction(insert),
-    () => hf.once({ idempotencyKey: 'a' }, (tx) => Promise.all([tx, tx].map(insert))),
+    () => hf.once({ scope: 'test', idempotencyKey: 'a' }, (tx) => Promise.all([tx, tx].map(insert))),
     () => job.run(),
   ])
     await expect(run()).rejects.toThrow('call its execute()')

@@ -53,7 +53,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
       participants: () =>
         atOnce((id) => step(post(stepHeaders({ saga: id, step: 'x', phase: 'do', epoch: 1n })))),
       routes: () => atOnce((key) => route(post({ 'idempotency-key': key }))),
-      once: () => atOnce((key) => hf.once({ idempotencyKey: key }, work)),
+      once: () => atOnce((key) => hf.once({ scope: 'test', idempotencyKey: key }, work)),
       transactions: () => atOnce(() => hf.transaction(work)),
     }
     await hf

@@ -130,7 +130,7 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     url.port = String(proxy.port)
     await using on = await connect(setup, url.href, 4)
     const order = () =>
-      on.hf.once({ idempotencyKey: 'lost' }, async (tx) => {
+      on.hf.once({ scope: 'test', idempotencyKey: 'lost' }, async (tx) => {
         await on.mark(tx, 'order')
         isArmed = true
         return 7

@@ -402,7 +402,9 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     expect(await (await post('a')).text()).toBe(await (await post('a')).text())
     expect((await post('b')).status).toBe(422)
     const work = async (tx: Foreign) => [await on.mark(tx, 'once'), Math.random()][1]
-    const results = await Promise.all([1, 2, 3, 4, 5].map(() => hf.once({ idempotencyKey: 'k' }, work)))
+    const results = await Promise.all(
+      [1, 2, 3, 4, 5].map(() => hf.once({ scope: 'test', idempotencyKey: 'k' }, work)),
+    )
     expect([new Set(results).size, await on.marks()]).toEqual([1, ['once', 'route']])
   })
 
@@ -441,7 +443,10 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
 
   it('rejects a second transaction inside a callback', async () => {
     const inner = (tx: Foreign) => on.mark(tx, 'inner')
-    for (const nest of [() => hf.once({ idempotencyKey: 'inner' }, inner), () => hf.transaction(inner)])
+    for (const nest of [
+      () => hf.once({ scope: 'test', idempotencyKey: 'inner' }, inner),
+      () => hf.transaction(inner),
+    ])
       await expect(hf.transaction(() => nextTurn().then(nest))).rejects.toThrow('already open')
     expect(await on.marks()).toEqual([])
   })
@@ -660,7 +665,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       const web = db.connect({ log: silentLog })
       const { topic, trip } = define(web)
       await web.migrate()
-      await web.once({ idempotencyKey: 'web' }, (tx) => topic.publish(tx, 'plain', 'k'))
+      await web.once({ scope: 'test', idempotencyKey: 'web' }, (tx) => topic.publish(tx, 'plain', 'k'))
       expect(await (await trip.start(web, undefined)).state()).toBeTypeOf('string')
       expect(await counts(['outbox', 'work'])).toEqual([1, 1])
       const worker = web.worker([trip])
@@ -688,7 +693,11 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
         await Promise.all([
           hf.transaction((tx) => markIdleLimit(tx, 'request'), limits),
           db.transaction((tx) => markIdleLimit(tx, 'own')),
-          hf.once({ idempotencyKey }, async (tx) => void (await markIdleLimit(tx, 'request')), limits),
+          hf.once(
+            { scope: 'test', idempotencyKey },
+            async (tx) => void (await markIdleLimit(tx, 'request')),
+            limits,
+          ),
           withoutPool.transaction((tx) => markIdleLimit(tx, 'without pool'), limits),
         ])
         await db.transaction(async (outer) => {
@@ -753,7 +762,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       await Promise.allSettled([
         db.transaction(async (outer) => {
           const joined = db.connect({ ...on.options, transaction: (work) => work(outer) })
-          const half = joined.once({ idempotencyKey: 'half' }, (tx) =>
+          const half = joined.once({ scope: 'test', idempotencyKey: 'half' }, (tx) =>
             outcome(() => db.insert(tx, 1)).then(fail),
           )
           caught = await half.catch((error) => error)

@@ -82,7 +82,7 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
     'commits a write and its idempotency record atomically after %s',
     async (name, undo) => {
       const pay = (also?: (tx: Foreign) => Promise<void>) =>
-        on.hf.once({ idempotencyKey: name }, async (tx) => {
+        on.hf.once({ scope: 'test', idempotencyKey: name }, async (tx) => {
           await on.mark(tx, name)
           await also?.(tx)
           return 'paid'

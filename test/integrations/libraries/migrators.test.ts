@@ -72,7 +72,7 @@ it("migrationSql works with Prisma's migrate deploy and migrate reset", async ()
   write('prisma/migrations/0_holdfast/migration.sql', await migrationSql(hf))
   for (const command of ['deploy', 'reset --force']) {
     run(`prisma migrate ${command}`)
-    expect(await hf.once({ idempotencyKey: 'k' }, () => command)).toBe('deploy')
+    expect(await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => command)).toBe('deploy')
   }
   expect(
     await hf.transaction((tx) => tx.query('select from _prisma_migrations where finished_at is not null')),
@@ -90,7 +90,7 @@ it('migrationSql works as a drizzle-kit migration, even if a second migration re
     run('drizzle-kit generate --custom --name holdfast')
     write(`drizzle/${number}_holdfast.sql`, await migrationSql(hf))
     run('drizzle-kit migrate')
-    expect(await hf.once({ idempotencyKey: 'k' }, () => number)).toBe('0000')
+    expect(await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => number)).toBe('0000')
   }
   expect(await hf.transaction((tx) => tx.query('select from drizzle.__drizzle_migrations'))).toHaveLength(2)
 })

@@ -22,7 +22,7 @@ it.each(inThisRun(storeKinds))('rejects every write to tables that are too new o
     () => hf.transaction((tx) => orders.publish(tx, 'paid', 'a')),
     () => hf.transaction((tx) => checkout.start(tx, undefined)),
     () => checkout.start(hf, undefined),
-    () => hf.once({ idempotencyKey: 'k' }, () => 1),
+    () => hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 1),
     () => createLocks(hf).withLock('l', async () => {}),
     () => hf.worker([]).drain(),
   ]

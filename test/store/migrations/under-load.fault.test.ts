@@ -50,7 +50,9 @@ it('adds a column and an index to a million rows, despite a running backup and a
   let [published, isOver] = [0, false]
   const traffic = (async () => {
     for (; !isOver; published++) {
-      await hf.once({ idempotencyKey: `${published}` }, (tx) => orders.publish(tx, 'paid', published))
+      await hf.once({ scope: 'test', idempotencyKey: `${published}` }, (tx) =>
+        orders.publish(tx, 'paid', published),
+      )
       await pool.query('select pg_sleep(0.05)')
     }
   })()
@@ -89,7 +91,7 @@ it('adds a column and an index to a million rows, despite a running backup and a
     isOver = true
     await traffic
     await expect.poll(() => handled).toEqual(Array.from({ length: published }, (_, i) => i))
-    expect(await holdfast(application).once({ idempotencyKey: 'restarted' }, () => 1)).toBe(1)
+    expect(await holdfast(application).once({ scope: 'test', idempotencyKey: 'restarted' }, () => 1)).toBe(1)
   } finally {
     isOver = true
     for (const client of [backup, report]) client.release(true)

@@ -43,7 +43,7 @@ describe('the event loop is not blocked', () => {
     await using fresh = await freshHoldfast('sqlite', { once: { retentionMs: 1_000 } })
     const db: Foreign = openSqlite(fresh.url.slice('sqlite:'.length))
     onTestFinished(() => db.close())
-    await fresh.hf.once({ idempotencyKey: 'order' }, () => 'placed')
+    await fresh.hf.once({ scope: 'test', idempotencyKey: 'order' }, () => 'placed')
     const table = 'holdfast_idempotency_record'
     const columns = await fresh.query<{ name: string }>(`select name from pragma_table_info('${table}')`)
     const copy = columns.map(({ name }) =>
@@ -220,7 +220,7 @@ it.each(setups)(
     const worker = hf.worker([visit, invoice, saga, topic.consumer('consumer', { n: write })])
     await worker.start()
     const request = async (n: number): Promise<void> => {
-      await hf.once({ idempotencyKey: `${n}` }, async (tx) => {
+      await hf.once({ scope: 'test', idempotencyKey: `${n}` }, async (tx) => {
         await write(tx)
         await topic.publish(tx, 'n', n)
         for (const work of [visit, invoice, saga]) await work.start(tx, undefined)

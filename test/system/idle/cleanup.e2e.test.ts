@@ -60,7 +60,7 @@ it('an idle drain needs one connection', async () => {
   const pool = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   const hf = holdfast(pool)
   try {
-    await hf.once({ idempotencyKey: 'k' }, () => 1)
+    await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 1)
     expect([await hf.worker([]).drain({ timeoutMs: 200_000 }), pool.totalCount]).toEqual([true, 1])
   } finally {
     await hf.close()

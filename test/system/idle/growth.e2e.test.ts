@@ -120,9 +120,12 @@ it('sends the result of once, and the row of a step, with COMMIT', async () => {
     for (let i = 0; i < 50; i++)
       await s.transaction(`t${i}`, async (tx) => void (await tx.query('select $1::int', [i])))
   })
-  await hf.once({ idempotencyKey: 'first' }, () => 1)
+  await hf.once({ scope: 'test', idempotencyKey: 'first' }, () => 1)
   process.sent.length = 0
-  await hf.once({ idempotencyKey: 'second' }, async (tx) => void (await tx.query('select $1::int', [1])))
+  await hf.once(
+    { scope: 'test', idempotencyKey: 'second' },
+    async (tx) => void (await tx.query('select $1::int', [1])),
+  )
   expect(process.sent).toHaveLength(3)
   await hf.worker([saga]).start()
   process.sent.length = 0

@@ -35,7 +35,7 @@ function importer({ shop: { hf } }: Production) {
     }),
   ])
   const request = (key: string = crypto.randomUUID()) =>
-    hf.once({ idempotencyKey: key }, async (tx) => {
+    hf.once({ scope: 'test', idempotencyKey: key }, async (tx) => {
       await topic.publish(tx, 'read', [key, PADDING])
       await job.start(tx, PADDING, { id: key })
       return PADDING

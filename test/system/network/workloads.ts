@@ -37,7 +37,7 @@ type Execute = (tx: Foreign, statement: string) => unknown
 
 const load = createRequire(resolve('package.json'))
 const effect = (kind: string, n: number | string) => `insert into effect (kind, n) values ('${kind}', ${n})`
-const keyOf = (n: number) => ({ idempotencyKey: `request-${n}` })
+const keyOf = (n: number) => ({ scope: 'test', idempotencyKey: `request-${n}` })
 const executeOwn: Execute = (tx, statement) => tx.execute(statement)
 
 const PG_CLIENT = { connectionTimeoutMillis: 10_000, keepAlive: true, keepAliveInitialDelayMillis: 30_000 }
@@ -199,7 +199,7 @@ function shop(hf: Holdfast<Foreign>, execute: Execute): Workload {
     { retry: { maxAttempts: 1 } },
   )
   const job = hf.job('import', (n: number) =>
-    hf.once({ scope: 'import', ...keyOf(n) }, (tx) => record(tx, 'job', n)).catch(() => {}),
+    hf.once({ ...keyOf(n), scope: 'import' }, (tx) => record(tx, 'job', n)).catch(() => {}),
   )
   const request = (n: number) =>
     hf.once(keyOf(n), async (tx) => {

@@ -22,7 +22,7 @@ export const hf = holdfast('sqlite:shop.db')
 export const { transaction, once, topic, job, saga, cron } = hf
 export const listOrders = () => hf.transaction((tx) => tx.query(sql`select * from orders`))
 export const firstOrder = () =>
-  hf.once({ idempotencyKey: 'k' }, async (tx) => (await tx.query('select 1'))[0])
+  hf.once({ scope: 'test', idempotencyKey: 'k' }, async (tx) => (await tx.query('select 1'))[0])
 
 export const broker = databaseBroker(hf)
 export const backlog = () => broker.stats()

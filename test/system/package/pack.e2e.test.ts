@@ -224,7 +224,7 @@ it(
       })
       const worker = hf.worker([checkout, orders.consumer('tickets', { paid })])
       await hf.migrate()
-      await hf.once({ idempotencyKey: 'k' }, async (tx) => void (await checkout.start(tx, { id: 'o-1' }, { id: 'c' })))
+      await hf.once({ scope: 'test', idempotencyKey: 'k' }, async (tx) => void (await checkout.start(tx, { id: 'o-1' }, { id: 'c' })))
       await worker.drain()
       expect(paid).toHaveBeenCalledTimes(0)
       await advance(worker, 900000)

@@ -45,7 +45,7 @@ def debit_once(request, result, fails):
         return result
 
     try:
-        return holdfast_client.once(db, request.pop("idempotencyKey"), work, **request)
+        return holdfast_client.once(db, request.pop("idempotencyKey"), work, **{"scope": holdfast_client.ALL_CALLERS, **request})
     finally:
         db.commit()  # also after an error, as a caller who catches it would
 

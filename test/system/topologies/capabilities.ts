@@ -106,7 +106,9 @@ function twoPhase(title: string, own: 'log' | 'branch'): Capability {
     use: (scene) =>
       forEach(scene, FEW, async (store, item) => {
         const { both, pay, saga } = store[own]
-        const requests = twice(() => both.once({ idempotencyKey: `${own} ${item.id}` }, pay(item)))
+        const requests = twice(() =>
+          both.once({ scope: 'test', idempotencyKey: `${own} ${item.id}` }, pay(item)),
+        )
         await Promise.allSettled(requests)
         await Promise.all(requests)
         await saga.start(store.hf, { ...item, id: item.id + CUSTOMERS })

@@ -143,7 +143,7 @@ async function restoredStore(): Promise<Running> {
 
   const hf = open('pg', original)
   const old = hf.saga('old', (s) => s.transaction('write', () => {}))
-  await hf.once({ idempotencyKey: 'old' }, (tx) => old.start(tx, undefined))
+  await hf.once({ scope: 'test', idempotencyKey: 'old' }, (tx) => old.start(tx, undefined))
   await hf.worker([old]).drain()
   await hf.close()
   const grown = { work: ['id', 'incarnation'], work_call: ['incarnation'], idempotency_record: ['id'] }

@@ -8,6 +8,14 @@ import { changelogSteps } from './changelog.ts'
 export const EDITS: Readonly<Record<string, (text: string) => string>> = {
   'Replace `--store embedded-postgres` with `--store temporary`': (text) =>
     text.replaceAll('--store embedded-postgres', '--store temporary'),
+  'Give `once` a `scope`': (text) =>
+    text
+      // The import of the same program, which ends with its code block.
+      .replaceAll(
+        /import \{ (?=[^}]*\} from 'holdfast'(?:(?!```).)*\.once\(\{ idempotencyKey)/gs,
+        '$&ALL_CALLERS, ',
+      )
+      .replaceAll('.once({ idempotencyKey', '.once({ scope: ALL_CALLERS, idempotencyKey'),
 }
 
 /** Applies every edit to a page, a program or a command. */

@@ -5,6 +5,7 @@ from ._barrier import ExternalContext, StepCall, StepContext, StepOutcome, StepP
 from ._connect import blocking
 from ._http import Service
 from ._inbox import Event
+from ._once import ALL_CALLERS
 from ._service import UNAUTHENTICATED
 from ._starts import Retry, Step, Tcc
 from ._types import Connection, Json, Payload
@@ -47,6 +48,7 @@ check_fence = blocking(_fence.check_fence)
 migrate = blocking(_migrate.migrate)
 
 __all__ = [
+    "ALL_CALLERS",
     "UNAUTHENTICATED",
     "Connection",
     "DataErasedError",

@@ -36,7 +36,7 @@ it.each([
 
   try {
     prisma('migrate dev --name item')
-    await hf.once({ idempotencyKey: 'k' }, () => 'kept')
+    await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 'kept')
     expect(prisma('migrate dev --name drift')).toContain('Already in sync')
     const [, ...generated] = readdirSync(folder.file('prisma/migrations'))
       .filter((name) => /^\d/.test(name))
@@ -46,7 +46,7 @@ it.each([
       /holdfast/,
     )
     expect(prisma('db pull --print').match(/^model \w+/gm)).toEqual(['model item'])
-    expect(await hf.once({ idempotencyKey: 'k' }, () => 'lost')).toBe('kept')
+    expect(await hf.once({ scope: 'test', idempotencyKey: 'k' }, () => 'lost')).toBe('kept')
   } finally {
     await hf.close()
   }

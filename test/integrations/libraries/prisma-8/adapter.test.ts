@@ -222,7 +222,8 @@ it("stores Prisma's values as results, and never shifts them in a versioned upda
   const { hf, db } = await openShop()
   const { BigNumber } = load('@prisma/orm-postgres/runtime')
   const cart = { id: 1, total: new BigNumber('1.25'), placed: new Date('2026-01-15T02:00:00Z') }
-  const create = () => hf.once({ idempotencyKey: 'k' }, (tx: Foreign) => tx.orm.public.cart.create(cart))
+  const create = () =>
+    hf.once({ scope: 'test', idempotencyKey: 'k' }, (tx: Foreign) => tx.orm.public.cart.create(cart))
   expect([await create(), await create()]).toEqual(Array(2).fill({ ...cart, total: '1.25' }))
 
   const { row } = (await readVersioned(hf, 'cart', { id: 1 })) ?? expect.unreachable()

@@ -10,7 +10,7 @@ const ONCE = { retry: { maxAttempts: 1 } }
 
 export const inRequest: Callers = {
   transaction: (hf, _name, work) => hf.transaction(work),
-  once: (hf, name, work) => hf.once({ idempotencyKey: name }, work),
+  once: (hf, name, work) => hf.once({ scope: 'test', idempotencyKey: name }, work),
 }
 
 export const inBackground: Callers = {

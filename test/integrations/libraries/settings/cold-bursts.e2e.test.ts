@@ -91,7 +91,7 @@ describeWith(
             current.run(outer, async () => {
               await hf.transaction((tx) => mark(tx, 'order'))
               await hf.once(
-                { idempotencyKey: `payment ${n}` },
+                { scope: 'test', idempotencyKey: `payment ${n}` },
                 async (tx) => void (await mark(tx, 'payment')),
               )
             }),
