@@ -49,9 +49,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
   it('concurrent runs of migrate create the tables only once', async () => {
     const outcomes = await Promise.all([1, 2, 3].map(() => holdfast(['migrate', '--store', store, '--json'])))
     expect(outcomes.map((o) => [o.code, o.err])).toEqual(outcomes.map(() => [0, '']))
-    const steps = outcomes.map((o) => o.json().steps.length).sort()
-    expect(steps.slice(0, 2)).toEqual([0, 0])
-    expect(steps[2]).toBe(1)
+    expect(outcomes.flatMap((o) => o.json().steps).sort()).toEqual(['version 1', 'version 2'])
     const again = await holdfast(['migrate', '--dry-run', '--store', store])
     expect([again.code, again.out]).toEqual([0, expect.stringMatching(/up to date/)])
   })
@@ -119,7 +117,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])
-    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*schema version 99 of 1/)])
+    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*schema version 99 of 2/)])
   })
 
   it('reports dropped tables instead of an empty backlog', async () => {

@@ -104,7 +104,7 @@ async function outcomeOfCommands(deployment: Deployment): Promise<string> {
     mkdirSync('.cache', { recursive: true })
     writeFileSync(
       config,
-      `import { openApplication } from '../test/topologies/application.ts'
+      `import { openApplication } from '../test/system/topologies/application.ts'
       export const application = openApplication(${JSON.stringify(deployment)})
       export default application.stores.worker()`,
     )
