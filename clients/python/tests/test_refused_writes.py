@@ -107,6 +107,22 @@ def test_agrees_with_typescript_on_which_errors_mean_an_outage(stack):
         assert {**one, "means": meaning_of(raised.value)} == one
 
 
+@pytest.mark.parametrize("fields", ["severity_nonlocalized", "severity_en", "severity"])
+@pytest.mark.parametrize(
+    ("severity", "state", "code"),
+    [
+        ("FATAL", "XX000", "STORE_UNAVAILABLE"),
+        ("FATAL", "40001", "SERIALIZATION_FAILURE"),
+        ("ERROR", "23505", "CONSTRAINT_VIOLATED"),
+    ],
+)
+def test_an_error_that_ends_the_session_is_an_outage(fields, severity, state, code):
+    error = asyncpg.PostgresError("unable to read data from DB node 0")
+    error.sqlstate = state
+    setattr(error, fields, severity)
+    assert code_of(error) == code
+
+
 @on("plain-psycopg2")
 @pytest.mark.parametrize("kind", ["psycopg", "sqlalchemy"])
 def test_reruns_a_step_whose_prepared_statement_a_migration_has_outdated(stack, kind):

@@ -16,6 +16,21 @@ export function hasRolledBack(driverError: unknown): boolean {
 }
 
 /**
+ * True unless the error shows that its session has survived. An error that ends the session says nothing about a write
+ * that may have committed, whatever its code: Pgpool-II and Supavisor report a lost server as XX000, and the code of
+ * a PANIC depends on the error of the disk.
+ *
+ * Only the server translates the severity. It ends a session with the codes of an outage, an internal error or a
+ * file's permissions, so the code decides in that case. A function can raise any code, and never ends the session.
+ */
+export function mayHaveEndedSession(driverError: unknown): boolean {
+  const { code, severity, routine } = Object(driverError)
+  if (severity === 'FATAL' || severity === 'PANIC') return true
+  if (routine === 'exec_stmt_raise') return false
+  return (severity === 'ERROR' ? /^XX000/ : /^(?:XX|F0|42501|42809)/).test(code)
+}
+
+/**
  * True if the server has sent this error. Otherwise it comes from the socket, the driver or a library. The errors of
  * Prisma 8 have a severity too, but no SQLSTATE.
  */

@@ -16,6 +16,7 @@ interface Wrapped {
   readonly kind?: string
   readonly originalCode?: string
   readonly originalMessage?: string
+  readonly severity?: string
   readonly meta?: Wrapped & { readonly driverAdapterError?: Wrapped }
 }
 
@@ -41,11 +42,14 @@ export function driverErrorOf(error: unknown): unknown {
     if (inner.outcome !== undefined) return error
     if ((isFromServer(inner) || /^SQLITE_/.test(String(inner.code))) && (inner as unknown) instanceof Error)
       return inner
-    // Prisma keeps only the code and the message. P2034 is its code for a conflict.
+    // Prisma keeps the code and the message, and the severity unless it knows the code. P2034 is its code for a conflict.
     const code = inner.originalCode ?? inner.meta?.code ?? (inner.code === 'P2034' ? '40001' : undefined)
     if (typeof code === 'string' && /^(?:SQLITE_|[\dA-Z]{5}$)/.test(code)) {
       const message = inner.originalMessage ?? inner.meta?.message ?? inner.message
-      return Object.assign(new Error(message, { cause: error }), { code, severity: 'ERROR' })
+      return Object.assign(new Error(message, { cause: error }), {
+        code,
+        severity: inner.severity ?? 'ERROR',
+      })
     }
     isLost ||= [inner.code, inner.kind, inner.name].some((word) => LOST.test(String(word)))
     isLost ||= LOST_IN_TYPEORM.test(String(inner.message))

@@ -3,7 +3,7 @@ import { errorText } from '../../core/errors/error-text.ts'
 import { type ErrorDetails, HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { isMalformed, whyMalformed } from '../../core/validation/connection-string.ts'
 import { addressIn } from '../engine/address-in.ts'
-import { hasRolledBack, isFromServer } from '../engine/server-refusal.ts'
+import { hasRolledBack, isFromServer, mayHaveEndedSession } from '../engine/server-refusal.ts'
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 import type { PgPoolLike } from './postgres-client.ts'
@@ -170,6 +170,21 @@ function knownError(error: PgErrorLike, phase: RequestPhase): Error | undefined 
   return (TABLE[code] ?? TABLE[code.slice(0, 2)])?.(error, phase)
 }
 
+/** A mere suspicion counts only for COMMIT, because an ordinary statement commits nothing. */
+function isLoss(error: PgErrorLike, phase: RequestPhase): boolean {
+  if (phase !== 'statement') return phase === 'commit' && mayHaveEndedSession(error)
+  // A standby ends a session with 40001 after a conflict with recovery, and the transaction can be repeated.
+  return (error.severity === 'FATAL' || error.severity === 'PANIC') && error.code !== '40001'
+}
+
+/** Keeps the reason of a code that the table knows as an outage. */
+function lossError(error: PgErrorLike, phase: RequestPhase): Error {
+  const listed = knownError(error, phase)
+  if (isHoldfastError(listed, 'STORE_UNAVAILABLE') && (phase !== 'commit' || listed.outcome === 'unknown'))
+    return listed
+  return unavailable(`or its proxy ended the connection (${error.code})`, 'connection')(error, phase)
+}
+
 /** Translates an error of `pg` to a HoldfastError. With `pool`, a failure to connect names its server. */
 export function translatePostgresError(error: unknown, phase: RequestPhase, pool?: PgPoolLike): unknown {
   if (!(error instanceof Error) || isHoldfastError(error)) return error
@@ -193,6 +208,7 @@ export function translatePostgresError(error: unknown, phase: RequestPhase, pool
       return unavailable('lost the connection', 'connection')(pgError, phase)
     return error
   }
+  if (isLoss(pgError, phase)) return lossError(pgError, phase)
   if (MISSING_RELATION.includes(code ?? '')) {
     // Accept any quotation marks around the table name, because they depend on the server's language.
     const missing = new RegExp(`[^\\w$]${TABLE_PREFIX}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]

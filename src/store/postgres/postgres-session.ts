@@ -2,7 +2,13 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
 import { nameCall } from '../engine/name-call.ts'
-import { isReadOnly, readOnlyServer, refusesWrites } from '../engine/server-refusal.ts'
+import {
+  isFromServer,
+  isReadOnly,
+  mayHaveEndedSession,
+  readOnlyServer,
+  refusesWrites,
+} from '../engine/server-refusal.ts'
 import { BY_INDEX, NO_JIT, PLAN_BY_INDEX, REPLAN, setLocally } from '../sql/planner.ts'
 import type { PreparedEnd } from '../store.ts'
 import { awaitReply } from '../transaction/await-reply.ts'
@@ -14,7 +20,13 @@ import { detailsOfLoss, type RequestPhase } from './postgres-errors.ts'
 import { sendTogether } from './postgres-pipeline.ts'
 import { endPrepared } from './postgres-prepared.ts'
 import { readCancelRisk, STANDBY_TIMEOUT_MS } from './postgres-standby.ts'
-import { BACKEND_PID, PostgresStatements, resultOf, type StatementOptions } from './postgres-statements.ts'
+import {
+  BACKEND_PID,
+  type PgStatement,
+  PostgresStatements,
+  resultOf,
+  type StatementOptions,
+} from './postgres-statements.ts'
 
 /**
  * Changes the planner's settings for the next statement, whose implicit transaction it shares. It must return
@@ -27,6 +39,26 @@ const SET_NO_JIT = { before: `select where ${setLocally(NO_JIT)} is null`, after
 function settingsFor(text: string): typeof SET_PLANNER | undefined {
   if (text.endsWith(BY_INDEX)) return SET_PLANNER
   return text.endsWith(REPLAN) ? SET_NO_JIT : undefined
+}
+
+function sendAlone(pool: PgPoolLike, client: PgClientLike, statement: PgStatement): Promise<PgResultLike> {
+  const settings = settingsFor(statement.text)
+  if (settings === undefined) return client.query(statement)
+  // If the settings cannot be sent along, do not prepare the statement. Without them, PostgreSQL could
+  // cache a plan that scans a small table, and keep using it after the table has grown.
+  return sendTogether(pool, client, statement, settings) ?? client.query({ ...statement, name: undefined })
+}
+
+/**
+ * Rethrows the error of a request that could have committed. Only a session that has survived proves the rejection,
+ * so if the error leaves that open, this sends an empty statement, and reports a lost connection if it fails.
+ */
+async function rejectIfAlive(client: PgClientLike, error: unknown): Promise<never> {
+  const { severity } = Object(error)
+  const isClear = severity === 'FATAL' || (severity === 'ERROR' && !mayHaveEndedSession(error))
+  if (isFromServer(error) && !isClear)
+    await client.query(';').catch(() => Promise.reject(new Error('Connection terminated', { cause: error })))
+  throw error
 }
 
 /**
@@ -63,13 +95,9 @@ export class PostgresSession extends PostgresStatements implements Session {
     super(options, (statement) => {
       if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone && statement !== BACKEND_PID
-      const settings = alone ? settingsFor(statement.text) : undefined
-      if (settings === undefined) return client.query(statement)
-      // If the settings cannot be sent along, do not prepare the statement. Without them, PostgreSQL could
-      // cache a plan that scans a small table, and keep using it after the table has grown.
-      return (
-        sendTogether(pool, client, statement, settings) ?? client.query({ ...statement, name: undefined })
-      )
+      if (!alone) return client.query(statement)
+      const sent = sendAlone(pool, client, statement)
+      return begin.readOnly ? sent : sent.catch((error) => rejectIfAlive(client, error))
     })
     this.#client = client
     this.#pool = pool
@@ -171,13 +199,17 @@ export class PostgresSession extends PostgresStatements implements Session {
       return this.commit()
     }
     try {
-      await together
+      await together.catch((error) => rejectIfAlive(this.#client, error))
     } catch (error) {
-      await this.#rollBackAndThrow(nameCall(this.translate(error, 'commit'), running))
+      const failure = nameCall(this.translate(error, 'commit'), running)
+      // A session that cannot roll back has not survived, so its error was no rejection after all.
+      if (Object(failure).outcome === 'not-applied')
+        await this.rollback().catch((lost) => Promise.reject(asUnknown(lost)))
+      throw failure
     }
   }
 
-  /** Rolls back if the server rejected a queued write or COMMIT, and then rethrows the error. */
+  /** Rolls back if the server rejected a queued write, and then rethrows the error. */
   async #rollBackAndThrow(error: unknown): Promise<never> {
     if ((error as { outcome?: string }).outcome === 'not-applied') await this.rollback()
     throw error
@@ -234,7 +266,9 @@ export class PostgresSession extends PostgresStatements implements Session {
     const prepare = `prepare transaction '${gid}'`
     const together = this.#begin.sendWithCommit([this.named(last)], prepare)
     if (together !== undefined)
-      return together.then(resultOf, (error) => Promise.reject(this.translate(error, 'commit')))
+      return together
+        .catch((error) => rejectIfAlive(this.#client, error))
+        .then(resultOf, (error) => Promise.reject(this.translate(error, 'commit')))
     const result = await this.run(last)
     await this.#send(prepare, 'commit')
     return result
@@ -301,12 +335,23 @@ export class PostgresSession extends PostgresStatements implements Session {
     try {
       return await this.enqueue(async () => {
         if (!this.#begin.isSent) return ''
-        return ((await this.#client.query(text)) as PgResultLike).command
+        const sent = this.#client.query(text) as Promise<PgResultLike>
+        return (await (phase === 'commit' ? sent.catch((error) => rejectIfAlive(this.#client, error)) : sent))
+          .command
       }, true)
     } catch (error) {
       throw this.translate(error, phase)
     }
   }
+}
+
+function asUnknown(cause: unknown): HoldfastError {
+  const reason = 'the session has ended while COMMIT was in flight'
+  return new HoldfastError(
+    'STORE_UNAVAILABLE',
+    { reason, failed: 'connection' },
+    { outcome: 'unknown', cause },
+  )
 }
 
 interface ConnectionHealth {

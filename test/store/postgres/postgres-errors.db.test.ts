@@ -263,6 +263,22 @@ it('reports a rejected login as unavailability, whatever its SQLSTATE', async ()
   for (const code of ['XX000', '42501']) {
     const refusal = Object.assign(new Error('no more clients'), { severity: 'FATAL', code })
     expect(translatePostgresError(refusal, 'connect')).toMatchObject(UNAVAILABLE)
-    expect(translatePostgresError(refusal, 'statement')).toMatchObject({ code: 'STATEMENT_FAILED' })
   }
+})
+
+it.each([
+  ['FATAL', 'XX000', 'STORE_UNAVAILABLE', 'unknown'],
+  ['FATAL', '42501', 'STORE_UNAVAILABLE', 'unknown'],
+  ['FATAL', '40001', 'SERIALIZATION_FAILURE', 'unknown'],
+  ['PANIC', '53100', 'STORE_UNAVAILABLE', 'unknown'],
+  ['PANIK', '42501', 'STATEMENT_FAILED', 'unknown'],
+  ['ERROR', 'XX000', 'STATEMENT_FAILED', 'unknown'],
+  ['ERROR', '42501', 'STATEMENT_FAILED', 'not-applied'],
+  ['FEHLER', '23505', 'CONSTRAINT_VIOLATED', 'not-applied'],
+  ['FEHLER', '40001', 'SERIALIZATION_FAILURE', 'not-applied'],
+  ['FEHLER', 'P0001', 'STATEMENT_FAILED', 'not-applied'],
+])('treats %s %s as %s during a statement, and as %s during COMMIT', (severity, state, code, outcome) => {
+  const error = Object.assign(new Error('a message'), { severity, code: state })
+  expect(translatePostgresError(error, 'statement')).toMatchObject({ code, outcome: 'not-applied' })
+  expect(translatePostgresError(error, 'commit')).toMatchObject({ outcome })
 })

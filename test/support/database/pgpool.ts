@@ -25,8 +25,12 @@ export interface Pgpool extends AsyncDisposable {
  *
  * Pgpool-II sends the standby every read that it considers safe there, so that no test depends on chance.
  * `settings` are added to pgpool.conf. With `backend_weight0: 1`, half of the connections read from the primary.
+ * `relayTo` can put a proxy between Pgpool-II and the primary.
  */
-export async function startPgpool(settings: Readonly<Record<string, string | number>> = {}): Promise<Pgpool> {
+export async function startPgpool(
+  settings: Readonly<Record<string, string | number>> = {},
+  relayTo = async (primaryUrl: string): Promise<string> => primaryUrl,
+): Promise<Pgpool> {
   const binary = findBinary('pgpool')
   if (binary === undefined) throw new Error("this test needs Debian's package pgpool2")
   // By default, a standby that is 30 s behind cancels the queries that delay its replay, including those of `catchUp`.
@@ -40,7 +44,7 @@ export async function startPgpool(settings: Readonly<Record<string, string | num
     backend_clustering_mode: 'streaming_replication',
     load_balance_mode: 'on',
     backend_hostname0: '127.0.0.1',
-    backend_port0: new URL(primary.url).port,
+    backend_port0: new URL(await relayTo(primary.url)).port,
     backend_weight0: 0,
     backend_hostname1: '127.0.0.1',
     backend_port1: new URL(standby.url).port,
