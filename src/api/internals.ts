@@ -41,8 +41,6 @@ export interface Internals extends Transport {
    * them too.
    */
   checkStart?: (worker: object, all: readonly DefinedWork[]) => void
-  /** Set by `holdfast('sqlite:FILE')`. Called whenever a worker starts, even if only for a drain. */
-  onWorkerStart?: () => void
   /** The resources that `close` ends after the workers, newest first. */
   readonly closers: Set<() => Promise<void>>
   /**

@@ -8,7 +8,7 @@ import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import { SqliteEngine, type SqliteOptions } from '../store/sqlite/sqlite-engine.ts'
 import type { OwnTransaction } from '../store/store.ts'
 import { requireDriver } from './drivers/require-driver.ts'
-import { requireSqliteDriver, sqliteDriver, warnOfSeveralLibraries } from './drivers/sqlite-library.ts'
+import { requireSqliteDriver, sqliteDriver } from './drivers/sqlite-library.ts'
 import {
   assembleHoldfast,
   type Holdfast,
@@ -16,7 +16,6 @@ import {
   NEEDS_SCHEMAS,
   resolveHoldfastOptions,
 } from './holdfast.ts'
-import { INTERNALS } from './internals.ts'
 
 export interface ConnectOptions
   extends HoldfastOptions,
@@ -79,22 +78,8 @@ function onSqlite(
   options: v.InferOutput<typeof HoldfastOptions>,
 ): Holdfast<OwnTransaction> {
   requireSqliteDriver()
-  let Database: ReturnType<typeof sqliteDriver> | undefined
-  function checkLibraries(): void {
-    if (Database !== undefined && path !== ':memory:') warnOfSeveralLibraries(options.log)
-  }
-  function open() {
-    if (Database === undefined) {
-      Database = sqliteDriver()
-      checkLibraries()
-    }
-    return new Database(path)
-  }
-  const hf = assembleHoldfast<OwnTransaction>(new SqliteEngine({ ...settings, open }), options)
-  // The application may load another library after the first connection.
-  hf[INTERNALS].onWorkerStart = checkLibraries
-  hf[INTERNALS].closers.add(async () => checkLibraries())
-  return hf
+  const open = () => new (sqliteDriver())(path)
+  return assembleHoldfast<OwnTransaction>(new SqliteEngine({ ...settings, open }), options)
 }
 
 const Options = v.object({

@@ -92,7 +92,6 @@ export function createWorker(
 
   async function begin(isDrain: boolean): Promise<WorkerRun> {
     owner.requireBackground(isDrain ? 'worker.drain' : 'worker.start')
-    owner.onWorkerStart?.()
     closeBrokersLast(owner)
     owner.workers.add(stop)
     const previous = run?.stopped

@@ -1,5 +1,4 @@
-import { sqliteDriver, warnOfSeveralLibraries } from '../api/drivers/sqlite-library.ts'
-import { consoleLog } from '../core/diagnostics/log.ts'
+import { sqliteDriver } from '../api/drivers/sqlite-library.ts'
 import type { SqliteDatabaseLike } from '../store/sqlite/sqlite-client.ts'
 import { CliError } from './cli-error.ts'
 import { EXIT } from './command.ts'
@@ -13,7 +12,6 @@ type Open = (path: string) => SqliteDatabaseLike
 export function loadSqlite(): Open {
   try {
     const Database = quietly(sqliteDriver)
-    warnOfSeveralLibraries(consoleLog)
     return (path) => new Database(path)
   } catch (cause) {
     throw new CliError(

@@ -1,8 +1,6 @@
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import LibSql from 'libsql'
-import { warnOfSeveralLibraries } from '../../src/api/drivers/sqlite-library.ts'
-import { silentLog } from '../../src/core/diagnostics/log.ts'
 import type { SqliteDatabaseLike } from '../../src/store/sqlite/sqlite-client.ts'
 
 export type SqliteDriver = 'libsql' | 'better-sqlite3' | 'node:sqlite'
@@ -23,9 +21,6 @@ if (drivers) {
   const Better = createRequire(resolve(drivers, 'package.json'))('better-sqlite3')
   openers.set('better-sqlite3', (path) => new Better(path) as SqliteDatabaseLike)
 }
-
-// These libraries are loaded on purpose. Holdfast's single warning would otherwise reach the log of a random test.
-warnOfSeveralLibraries(silentLog)
 
 /** The drivers that this Node can load: `describe.each(sqliteDrivers)('%s', (driver) => …)`. */
 export const sqliteDrivers: readonly SqliteDriver[] = [...openers.keys()]

@@ -46,6 +46,7 @@ import { checkBriefly, mayJoin } from '../../store/transaction/second-connection
 import type { BuiltInAdapter } from './adapter.ts'
 import { extendBeginOnClient, extendsBegin } from './begin-settings.ts'
 import { hasEndedOnPostgres, hasEndedOnSqlite, SET_SQLITE_MARKER } from './end-marker.ts'
+import { fileOf } from './library-file.ts'
 import { beginFailed, type Opened, type Opener, openTransaction } from './open-transaction.ts'
 import { refuseEnds } from './refuse-ends.ts'
 import { sendThrough } from './send-through.ts'
@@ -92,6 +93,8 @@ export class LibrarySession<Tx> implements Session {
   #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<LibrarySession<Tx>> {
+    // The application's `transaction` option may join a transaction that has the only connection.
+    if (opener.open === opener.adapter.transaction) await fileOf(opener.adapter)?.prepare()
     const session = new LibrarySession(opener, options, await openTransaction(opener, options))
     try {
       await session.#setUp(opener, options)
@@ -335,7 +338,8 @@ export class LibrarySession<Tx> implements Session {
   }
 
   async commit(): Promise<void> {
-    const undone = this.#lateUndo?.error
+    const undone =
+      this.#lateUndo?.error ?? (this.#isReadOnly ? undefined : fileOf(this.#adapter)?.findDanger())
     if (undone !== undefined) {
       await this.rollback()
       throw undone

@@ -4,13 +4,11 @@
  * POSIX file locks belong to the process, so two SQLite libraries in one process cannot see each other's locks. If both
  * open the same file, they overwrite each other's commits. Holdfast therefore uses the library that the
  * application has loaded. What is merely installed says nothing, because the application may use `node:sqlite` anyway.
- * Several libraries only cause a warning, because they may well open different files.
+ * Several libraries may well open different files. If they do share one, store/sqlite/open-files.ts stops the commits.
  */
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { types } from 'node:util'
-import type { Log } from '../../core/diagnostics/log.ts'
-import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { isInstalled, requireDriver } from './require-driver.ts'
 
@@ -40,19 +38,6 @@ export function sqliteDriver(): SqliteDriver {
  */
 export function requireSqliteDriver(): void {
   if (!isInstalled(BUILTIN) && !isInstalled('libsql')) sqliteDriver()
-}
-
-/** Warns at most once per process. */
-export function warnOfSeveralLibraries(log: Log): void {
-  const warning = sharedByCopies('sqlite.warning', () => ({ isLogged: false }))
-  const libraries = warning.isLogged ? [] : loadedLibraries()
-  if (libraries.length < 2) return
-  warning.isLogged = true
-  log.warn(
-    'this process has loaded several SQLite libraries, which lose commits if they open the same file; ' +
-      'to share a file with Holdfast, pass your own connection to holdfast/sqlite',
-    { libraries },
-  )
 }
 
 function chooseLibrary(): string {

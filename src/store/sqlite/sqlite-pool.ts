@@ -1,6 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'
+import { secondLibraryError } from './open-files.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteConnection } from './sqlite-connection.ts'
 import { isBusy, translateSqliteError } from './sqlite-errors.ts'
@@ -72,6 +73,12 @@ export class SqlitePool {
     if (this.#wal?.isDeleted()) throw deletedWalError()
   }
 
+  /** @throws STORE_UNAVAILABLE if a commit could be lost */
+  assertCanCommit(): void {
+    this.assertWalExists()
+    if (this.#wal?.isShared()) throw secondLibraryError()
+  }
+
   async takeReader(): Promise<SqliteConnection> {
     if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
     const idle = this.#idleReaders.pop()
@@ -91,15 +98,15 @@ export class SqlitePool {
     if (endTransaction(writer) && !broken) return
     // Closing the connection would destroy an in-memory database.
     if (this.#inMemory === true) return
-    // After the log was deleted, this process can no longer rely on its locks, so it must not reconnect.
-    if (!this.#wal?.isDeleted()) this.#closeWriter()
+    // If this process can no longer rely on its locks, it must not reconnect.
+    if (!this.#wal?.isDeleted() && !this.#wal?.isShared()) this.#closeWriter()
   }
 
   #closeWriter(): void {
     if (this.#writer === undefined) return
-    const isReplaced = this.#wal?.isReplaced()
+    const mustStayOpen = this.#wal?.isReplaced() || this.#wal?.isShared()
     this.#wal?.close()
-    if (isReplaced) neverClose(this.#writer.db)
+    if (mustStayOpen) neverClose(this.#writer.db)
     else discard(this.#writer)
     this.#wal = undefined
     this.#writer = undefined

@@ -90,7 +90,7 @@ export class SqliteSession implements Session {
     if (this.#open === undefined) return
     if (this.#ended !== undefined) throw this.#ended
     const { connection } = this.#open
-    if (!this.#options.readOnly) this.#pool.assertWalExists()
+    if (!this.#options.readOnly) this.#pool.assertCanCommit()
     try {
       connection.control('commit')
     } catch (error) {

@@ -7,22 +7,26 @@
  * locks the log, so closing our descriptor releases no lock.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { fileSystem, SecondLibrary } from './open-files.ts'
 import type { SqliteDatabaseLike } from './sqlite-client.ts'
 
 export interface WalWatch {
   isDeleted(): boolean
   /** True if the log is deleted, and someone else has since created a new one or changed the database. */
   isReplaced(): boolean
+  /** True if a second SQLite library of this process has opened the file. */
+  isShared(): boolean
   close(): void
 }
 
 /** Returns undefined if the database is in memory, or if the platform cannot tell whether a file was deleted. */
 export function watchWal(db: SqliteDatabaseLike): WalWatch | undefined {
-  const fs = globalThis.process?.getBuiltinModule?.('node:fs')
+  const fs = fileSystem()
   try {
     const [{ file }] = db.prepare('pragma database_list').all() as [{ file: string }]
     if (!file || fs === undefined || !(fs.statSync(`${file}-wal`).nlink > 0)) return undefined
     const descriptor = fs.openSync(`${file}-wal`, 'r')
+    const second = new SecondLibrary(file)
     let deletedAtMs = Number.POSITIVE_INFINITY
     const isDeleted = (): boolean => {
       const { nlink, ctimeMs } = fs.fstatSync(descriptor)
@@ -36,6 +40,7 @@ export function watchWal(db: SqliteDatabaseLike): WalWatch | undefined {
       isDeleted,
       isReplaced: () =>
         isDeleted() && (fs.existsSync(`${file}-wal`) || fs.statSync(file).mtimeMs > deletedAtMs),
+      isShared: () => second.isFound(),
       close: () => fs.closeSync(descriptor),
     }
   } catch {
@@ -48,6 +53,7 @@ const neverClosed: SqliteDatabaseLike[] = []
 /**
  * Closing a connection whose log was replaced would delete the new log unread, with the commits of other processes.
  * If those commits are already in the database, closing would write the old log's pages over them.
+ * If a second library has the file open, closing would release its locks too, and delete its log.
  * The drivers also close it when it is garbage-collected, and when the process ends without `process.exit`.
  */
 export function neverClose(db: SqliteDatabaseLike): void {

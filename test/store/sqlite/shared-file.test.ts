@@ -15,9 +15,7 @@ import { installPackages } from '../../integrations/libraries/install.ts'
 const PRELUDE = `
   import { holdfast, silentLog } from 'holdfast'
 
-  const warn = (text, { libraries }) =>
-    text.includes('holdfast/sqlite') && console.log('warns of', ...libraries.map((path) => path.split(/[\\\\/]/).at(-1)).sort())
-  const connect = (url = 'sqlite:shop.db') => holdfast(url, { log: { ...silentLog, warn } })
+  const connect = (url = 'sqlite:shop.db') => holdfast(url, { log: silentLog })
   const load = (name) => import(name).then((module) => module.DatabaseSync ?? module.default)
 
   async function order(hf) {
@@ -137,12 +135,10 @@ it('uses the same library in the command line, which can load the code of the ap
   expect(stored).toBe(2)
 })
 
-it.each([
-  [['libsql', 'node:sqlite'], 'libsql node:sqlite'],
-  [['libsql', 'better-sqlite3'], 'better-sqlite3 libsql node:sqlite'],
-  [['sqlite3'], 'node:sqlite sqlite3'],
-])('uses node:sqlite and warns once if the application has loaded %j', (loaded, names) => {
-  const result = run(`
+it.each([[['libsql', 'node:sqlite']], [['libsql', 'better-sqlite3']], [['sqlite3']]])(
+  'uses node:sqlite if the application has loaded %j',
+  (loaded) => {
+    const result = run(`
     await Promise.all(${JSON.stringify(loaded)}.map(load))
     const [hf, second] = [connect(), connect()]
     await hf.migrate()
@@ -152,35 +148,40 @@ it.each([
     await order(hf)
     await hf.worker([]).start()
     await second.close()`)
-  expect(result).toEqual({ output: [`warns of ${names}`, 'connected'], stored: 20 })
-})
-
-it.each(['hf.worker([]).start()', 'hf.close()'])('reports a library that is loaded late in %s', (call) => {
-  const { output } = run(`
-    await load('libsql') // for another file
-    const hf = connect()
-    await hf.migrate()
-    await load('node:sqlite')
-    await order(hf)
-    console.log('ordered')
-    await ${call}`)
-  expect(output).toEqual(['ordered', 'warns of libsql node:sqlite'])
-})
-
-it('does not warn unless Holdfast has opened a file itself', () => {
-  const { output } = run(`
-    const [Database] = [await load('libsql'), await load('node:sqlite')]
-    const shared = (await import('holdfast/sqlite')).holdfast(new Database('shop.db'), { log: { ...silentLog, warn } })
-    for (const hf of [shared, connect('sqlite::memory:')]) {
-      await hf.migrate()
-      await hf.worker([]).start()
-      await hf.close()
-    }
-    await connect().close()`)
-  expect(output).toEqual([])
-})
+    expect(result).toEqual({ output: ['connected'], stored: 20 })
+  },
+)
 
 const ORDER_AGAIN = 'await order(hf).catch((error) => console.log(error.code, error.outcome))'
+
+/** The application's transaction overlaps Holdfast's, and each library believes that it has the write lock. */
+const overlapping = (file: string) => `
+  const db = new (await load('libsql'))('${file}')
+  db.exec('create table if not exists visits (n integer); begin immediate; insert into visits values (1)')
+  ${ORDER_AGAIN}
+  db.exec('commit')
+  ${ORDER_AGAIN}`
+
+it.each([
+  ['confirms no commit', 'shop.db', { output: Array(2).fill('STORE_UNAVAILABLE not-applied'), stored: 10 }],
+  ['keeps committing', 'visits.db', { output: [], stored: 30 }],
+])('%s if a second library writes to %s', (_, file, expected) => {
+  expect(
+    run(`await load('node:sqlite'); const hf = connect(); await order(hf); ${overlapping(file)}`),
+  ).toEqual(expected)
+})
+
+it("leaves the second library's commits alone when it closes", () => {
+  const program = `
+    await load('node:sqlite')
+    const hf = connect()
+    await order(hf)
+    const db = new (await load('libsql'))('shop.db')
+    db.exec("insert into orders values ('before')")
+    await hf.close()
+    db.exec("insert into orders values ('after')")`
+  expect(run(program).stored).toBe(12)
+})
 
 it('confirms no commit after a library that was loaded late has deleted the log', () => {
   const result = run(`
