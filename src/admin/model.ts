@@ -110,6 +110,7 @@ export interface Admin {
   /**
    * Applies an action to all items that match now, and records it in the audit log. A dry run writes nothing.
    * @throws CONFIG_INVALID if the filter is empty, or has a field that is `undefined`
+   * @throws ERASURE_INCOMPLETE if `data.erase` had to keep some data. It has erased the rest.
    * @throws the error of an item that could not be changed. Earlier items stay changed.
    */
   run(

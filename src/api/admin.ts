@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import { adminOf } from '../admin/admin.ts'
 import type { Admin } from '../admin/model.ts'
 import { type AdminOptions, AdminSchema } from '../admin/options.ts'
+import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isList } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { type StudioOptions, StudioSchema } from '../studio/options.ts'
@@ -33,7 +34,20 @@ import {
  * ```
  */
 export function createAdmin(hf: AnyHoldfast, options: AdminOptions = {}): Admin {
-  return adminOf(internalsOf('createAdmin', hf).store, resolveOptions('createAdmin', AdminSchema, options))
+  const admin = adminOf(
+    internalsOf('createAdmin', hf).store,
+    resolveOptions('createAdmin', AdminSchema, options),
+  )
+  return {
+    ...admin,
+    async run(request, by) {
+      const report = await admin.run(request, by)
+      // An operator reads the report, but a program that deletes an account would take it for a success.
+      if (request.action === 'data.erase' && !by.dryRun && report.skipped.length > 0)
+        throw new HoldfastError('ERASURE_INCOMPLETE', { kept: report.skipped })
+      return report
+    },
+  }
 }
 
 /**

@@ -34,7 +34,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(placed).toHaveBeenCalledOnce()
   })
 
-  it('does not erase a dead letter, an unsent event or an unfinished saga, and lists them as skipped', async () => {
+  it('does not erase a dead letter, an unsent event or an unfinished saga, and rejects with their list', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
     const orders = hf.topic('orders', ORDERS)
@@ -45,11 +45,37 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await publish('unsent')
     await hf.saga('checkout', async () => {}).start(hf, undefined, { id: 'open' })
     const filter = { messageKey: 'ada', workId: 'open' }
-    const { skipped } = await createAdmin(hf).run({ action: 'data.erase', filter }, ANN)
-    expect(skipped.map(({ id }) => id).sort()).toEqual([
+    const error = await createAdmin(hf)
+      .run({ action: 'data.erase', filter }, ANN)
+      .catch((error) => error)
+    expect(error.code).toBe('ERASURE_INCOMPLETE')
+    expect(error.details.kept.map(({ id }: { id: string }) => id).sort()).toEqual([
       'message dead of orders',
       'message unsent of orders',
       'work open',
     ])
+  })
+
+  it("erases the rest before it rejects, and keeps a seller's schedule that has the customer's number as its id", async () => {
+    await using db = await freshHoldfast(kind)
+    const { hf } = db
+    const admin = createAdmin(hf)
+    const erase = () => admin.run({ action: 'data.erase', filter: { workKey: '42' } }, ANN)
+    const names = async () => (await admin.schedules())?.map(({ name }) => name)
+    const cron = '0 0 29 2 *'
+    const digest = hf.job('digest', (customer: string) => `for ${customer}`, { key: String })
+    await hf.job('payout', (_: string) => {}).schedule(hf, '42', { id: '42', cron })
+    await digest.schedule(hf, '42', { id: 'weekly', cron })
+    const sent = await digest.start(hf, '42')
+    await hf.worker([digest]).drain()
+
+    await expect(erase()).rejects.toMatchObject({ details: { kept: [{ id: 'schedule payout/42' }] } })
+    await expect(sent.result()).rejects.toMatchObject({ code: 'DATA_ERASED' })
+    expect(await names()).toEqual(['payout/42'])
+
+    const keyed = hf.job('payout', (_: string) => {}, { key: (seller) => `seller/${seller}` })
+    await keyed.schedule(hf, '42', { id: '42', cron })
+    await erase()
+    expect(await names()).toEqual(['payout/42'])
   })
 })

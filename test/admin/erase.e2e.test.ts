@@ -178,8 +178,8 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await order.cancel()
     await worker.drain()
     for (const filter of [{ workKey: 'ada' }, { messageKey: 'ada' }]) {
-      const { skipped } = await admin.run({ action: 'data.erase', filter }, ANN)
-      expect(skipped.at(-1)?.reason ?? '').toContain('is a dead letter')
+      const { details } = await admin.run({ action: 'data.erase', filter }, ANN).catch((error) => error)
+      expect(details.kept.at(-1).reason).toContain('is a dead letter')
     }
     await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, ANN)
     await worker.drain()
@@ -233,7 +233,8 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await hf.worker([]).drain()
     await hf.transaction((tx) => orders.publish(tx, 'placed', ADA, { id: 'unsent' }))
     const erase = () => createAdmin(hf).run({ action: 'data.erase', filter: ALL }, ANN)
-    expect((await erase()).skipped.map(({ id, reason }) => `${id} ${reason}`)).toEqual([
+    const { details } = await erase().catch((error) => error)
+    expect(details.kept.map(({ id, reason }: Record<string, string>) => `${id} ${reason}`)).toEqual([
       'work p/c belongs to an unfinished saga',
       'message unsent of orders is not sent yet',
       'message queued of orders waits for a consumer',

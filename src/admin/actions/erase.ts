@@ -40,7 +40,12 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
   const items = [...(await selectSchedules(tx, filter)), ...work.items]
   if (finished > 0) items.push([`${plural(finished, 'message')} with the key ${messageKey}`, 'messages'])
   if (results > 0) items.push([`${plural(results, 'result')} of once in the scope ${onceScope}`, 'once'])
-  const refused = new Map([...(work.refused ?? []), ...refusalsOf(messages)].map((one) => [one.id, one]))
+  const kept = [
+    ...(work.refused ?? []),
+    ...refusalsOf(messages),
+    ...(await refuseKeylessSchedules(tx, filter)),
+  ]
+  const refused = new Map(kept.map((one) => [one.id, one]))
   return { ...work, items, refused: [...refused.values()] }
 }
 
@@ -69,26 +74,38 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
 
 const SCHEDULE_PREFIX = 'schedule '
 
-/**
- * Selects the schedules to delete, because they would copy their input into new jobs. `workKey` also matches
- * a schedule's id.
- */
+/** Selects the schedules to delete, because they would copy their input into new jobs. */
 async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
   if (workKey === undefined) return []
+  const rows = await tx.query<{ name: string }>(sql`
+    select name
+    from ${tx.store.table('work_schedule')}
+    where work_key = ${workKey} and is_declared = 0
+    order by name`)
+  return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
+}
+
+/**
+ * Lists the schedules that have no key, but the key as their id. An id does not say whose schedule it is, because
+ * customer 42 need not be seller 42. A store can have a schedule for each customer, so `kinds` skips through an index
+ * instead of reading them all.
+ */
+async function refuseKeylessSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<ItemResult[]> {
+  if (workKey === undefined) return []
   const schedules = tx.store.table('work_schedule')
-  // A store can have a schedule for each customer, so `kinds` skips through an index instead of reading them all.
   const rows = await tx.query<{ name: string }>(sql`
     with recursive kinds (kind) as (
       select min(work_name) from ${schedules}
       union all
       select (select min(work_name) from ${schedules} where work_name > kind) from kinds where kind is not null
-    ), selected as (
-      select name, is_declared from ${schedules} where work_key = ${workKey}
-      union
-      select name, is_declared from kinds join ${schedules} on name = kind || '/' || ${workKey} and work_name = kind
     )
-    select name from selected where is_declared = 0 order by name`)
-  return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
+    select name
+    from kinds join ${schedules} on name = kind || '/' || ${workKey} and work_name = kind
+    where coalesce(work_key, '') = '' and is_declared = 0
+    order by name`)
+  const reason =
+    "has this id, but no key; call unschedule if it is this person's, or else give its job a key and schedule it again"
+  return rows.map(({ name }) => ({ id: SCHEDULE_PREFIX + name, outcome: 'skipped', reason }))
 }
 
 function hasKey({ messageKey = '', topic }: EraseFilter): Sql {

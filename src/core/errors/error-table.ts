@@ -369,6 +369,18 @@ const ownershipErrors = {
     cause: 'An operator has erased the result of an earlier call. This call has run nothing.',
     remedy: 'Do not repeat the work under a new key.',
   },
+  ERASURE_INCOMPLETE: {
+    outcome: 'applied',
+    message: ({
+      kept,
+    }: {
+      readonly kept: readonly { readonly id: string; readonly reason: string | null }[]
+    }) =>
+      `some data was kept, and everything else was erased; erase again later (${kept[0]?.id}: ${kept[0]?.reason})`,
+    cause:
+      'Unfinished work still needs some of the data, or a schedule may belong to someone else. `details.kept` lists up to 100 items.',
+    remedy: 'Erase again when that work has finished, for example from a job, whose retries do that.',
+  },
   IDEMPOTENCY_KEY_IN_USE: {
     outcome: 'not-applied',
     advisesRetry: true,
