@@ -465,8 +465,7 @@ export function isDelivered({ row }: PositionedCall): boolean {
 const WAITS: ReadonlySet<CallKind> = new Set(['sleep', 'receive', 'message', 'child', 'all', 'race'])
 
 export function assertName(kind: string, name: unknown): void {
-  if (typeof name === 'string' && name !== '' && name.length <= NAME_MAX && !/[/\n\0]|#\d+$|:\w+$/.test(name))
-    return
+  if (isName('the name', name, NAME_MAX) === true && !/[/\n]|#\d+$|:\w+$/.test(name as string)) return
   checkArguments(
     kind,
     isName('the name', name, NAME_MAX),

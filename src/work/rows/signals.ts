@@ -145,10 +145,23 @@ async function insertOrFind(
       and e.name = (${signal.name})
       and e.id = ${signal.id}
   )`
+  // A signal that the saga has received did not come too late, whatever has happened since.
+  const wasReceived = sql`exists (
+    select 1
+    from ${tx.store.table('work_call')} as c
+    where c.incarnation = ${item}.incarnation
+      and c.kind = 'receive'
+      and c.outcome = 'done'
+      and c.input_hash = ${typeof signal.name === 'string' ? signalKey(signal.name, signal.id) : ''}
+  )`
   for (;;) {
     if ((await insertFor(tx, sql`${isChosen} and ${isOpen}`, signal)) > 0) return true
     const [found] = await tx.query<{ reason: 'late' | 'duplicate' | null }>(sql`
-      select case when (${isOpen}) is not true then 'late' when ${isDuplicate} then 'duplicate' end as reason
+      select case
+        when ${wasReceived} then 'duplicate'
+        when (${isOpen}) is not true then 'late'
+        when ${isDuplicate} then 'duplicate'
+      end as reason
       from ${item}
       where ${isChosen}`)
     if (found === undefined) return 'missing'
