@@ -46,6 +46,15 @@ export async function readWatchedSchedules(reader: BoundedReader): Promise<Sched
   return [...declared, ...others].map(toView)
 }
 
+/** A process with newer time zones or a newer release can store a schedule that this one cannot read. */
+function nextTickMs(cron: string, timezone: string, afterMs: number): number | null {
+  try {
+    return nextTick(cron, timezone, new Date(afterMs))?.getTime() ?? null
+  } catch {
+    return null
+  }
+}
+
 function toView({
   name,
   workName,
@@ -56,7 +65,7 @@ function toView({
   isDeclared,
   ...row
 }: ScheduleRow): ScheduleView {
-  const nextAtMs = nextTick(cron, timezone, new Date(row.lastTickMs))?.getTime() ?? null
+  const nextAtMs = nextTickMs(cron, timezone, row.lastTickMs)
   return {
     name,
     kind: workName,

@@ -4,13 +4,32 @@ import { type Check, show } from '../../core/validation/arguments.ts'
 
 /** Checks that the expression and the time zone can be read, and have a tick in the future. */
 export function isCron(cron: string, timezone: string | undefined): Check {
+  if (timezone !== undefined && !isTimezone(timezone))
+    return `cannot read the timezone ${show(timezone)}; pass a name such as "Europe/Berlin"`
+  const problem = problemOf(cron, timezone)
+  return problem === undefined || `cannot read the cron expression ${show(cron)}: ${problem}`
+}
+
+function problemOf(cron: string, timezone: string | undefined): string | undefined {
+  // The cron library reads a text with a colon as a date, and would accept it as a schedule with one tick.
+  if (cron.includes(':')) return 'it must not contain a colon'
+  // AWS puts the minutes first and the year last, so its daily "0 12 * * ? *" would run every hour.
+  const fields = cron.trim().split(/\s+/)
+  if (fields.length === 6 && fields[4] === '?')
+    return 'with six fields, the first is the seconds, and the month cannot be "?"'
   try {
-    // The cron library reads a text with a colon as a date, and would accept it as a schedule with one tick.
-    if (!cron.includes(':') && nextTick(cron, timezone, new Date()) !== null) return true
-  } catch {
-    // The problem is reported below.
+    return nextTick(cron, timezone, new Date()) === null ? 'it has no tick in the future' : undefined
+  } catch (error) {
+    return (error as Error).message.replace(/^Cron\w+: /, '')
   }
-  return `cannot read the cron expression ${show(cron)}${timezone === undefined ? '' : ` or the timezone ${show(timezone)}`}`
+}
+
+function isTimezone(timezone: string): boolean {
+  try {
+    return nextTick('* * * * *', timezone, new Date()) !== null
+  } catch {
+    return false
+  }
 }
 
 /** Returns the first scheduled time after `after`, or null if none exists. */
@@ -22,13 +41,18 @@ export function nextTick(cron: string, timezone: string | undefined, after: Date
     if (computed.size >= COMPUTED_MAX) computed.clear()
     computed.set(
       key,
-      new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)?.getTime() ?? null,
+      new Cron(cron, { ...DIALECT, timezone: timezone ?? 'UTC' }).nextRun(after)?.getTime() ?? null,
     )
   }
   const atMs = computed.get(key) ?? null
   return atMs === null ? null : new Date(atMs)
 }
 
+/**
+ * As in Debian's cron, a list or a range names fixed times, which run once on the day of a clock change.
+ * `sloppyRanges` accepts `5/15`, as BullMQ, pg-boss and Kubernetes do.
+ */
+const DIALECT = { paused: true, fixedTimeRule: 'no-wildcard', sloppyRanges: true } as const
 const COMPUTED_MAX = 1_000
 const computed = new Map<string, number | null>()
 

@@ -16,6 +16,14 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
         '$&ALL_CALLERS, ',
       )
       .replaceAll('.once({ idempotencyKey', '.once({ scope: ALL_CALLERS, idempotencyKey'),
+  'Open an SQLite file with only one library': (text) =>
+    text.replaceAll(/from 'holdfast'(\n.*)`sqlite:\$\{(\w+)\.name\}`/g, "from 'holdfast/sqlite'$1$2"),
+  'Repeat an erasure that is incomplete': (text) =>
+    text.replaceAll(
+      /if \(\((await .*'data\.erase'.*)\)\.skipped\.length > 0\) await (.*)/g,
+      '$1.catch(() => $2)',
+    ),
+  'Rewrite cron expressions from AWS': (text) => text.replaceAll(/('(?:[\w*,/-]+ ){4})\? \*'/g, "$1*'"),
 }
 
 /** Applies every edit to a page, a program or a command. */
