@@ -119,7 +119,7 @@ it('keeps its choice for later connections, and in a thread that starts later', 
     await order(hf)`,
     { 'thread.mjs': thread },
   )
-  expect(result).toEqual({ output: ['warns of libsql node:sqlite'], stored: 40 })
+  expect(result).toEqual({ output: [], stored: 40 })
 })
 
 it('uses the same library in the command line, which can load the code of the application', () => {
