@@ -1,26 +1,28 @@
 import * as v from 'valibot'
-import { consoleLog, type Log } from '../core/diagnostics/log.ts'
+import { consoleLog } from '../core/diagnostics/log.ts'
 import { checkArguments, hasMethods, isObject } from '../core/validation/arguments.ts'
 import { count, flag, objectWith, ownLog, resolveOptions } from '../core/validation/option-schemas.ts'
 import { INSTANCE_MAX } from '../id/layout.ts'
 import { LeasedInstanceOptions, leasedInstance } from '../id/leased-instance.ts'
-import { multiplicative } from '../id/multiplicative.ts'
 import type { Permutation } from '../id/permutation.ts'
 import { type IdGenerator, PermutedIds } from '../id/permuted-ids.ts'
 import { RESERVE_MAX, type SequenceSource } from '../id/source.ts'
 import { StoreCounterOptions, storeCounter } from '../id/store-counter.ts'
-import { type AnyHoldfast, INTERNALS, internalsOf } from './internals.ts'
+import { type AnyHoldfast, homeOf, INTERNALS, internalsOf } from './internals.ts'
 
 /** The options for a counter outside the database. */
 const Options = v.object({
   instance: count(0, INSTANCE_MAX),
-  /** Converts sequence numbers to ids. Default: `multiplicative()`, which warns about its public keys. */
-  permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
+  /**
+   * Converts sequence numbers to ids. Default: a Feistel network with a random key, which is stored with the database's
+   * counter. Other counters require this option.
+   */
+  permutation: v.optional(objectWith<Permutation>('a permutation', 'fill')),
   /** How many numbers are reserved at a time. A crash wastes at most two such blocks. Default 4,096. */
   blockSize: v.optional(count(1, RESERVE_MAX), 4096),
   /** Whether to reserve the next block when 75% of the current block is used. Default true. */
   prefetch: v.optional(flag, true),
-  /** Receives warnings. Default: the logger of `hf`, or else the console and `process.emitWarning`. */
+  /** Receives warnings. Default: the logger of `hf`, or else the console. */
   log: ownLog,
 })
 const InDatabase = v.object({
@@ -37,7 +39,7 @@ export interface IdGeneratorOptions extends Omit<v.InferInput<typeof Options>, '
    */
   readonly instance?: number | { readonly leased: v.InferInput<typeof LeasedInstanceOptions> } | undefined
   /**
-   * The name of the database's counter, and its lowest value after a restore from a backup. Default: the
+   * The name of the database's counter, and its lowest value if it continues another counter. Default: the
    * counter `ids`, with no lowest value.
    */
   readonly counter?: v.InferInput<typeof StoreCounterOptions> | undefined
@@ -48,18 +50,18 @@ export interface IdGeneratorOptions extends Omit<v.InferInput<typeof Options>, '
  * issued. They are not secret.
  *
  * The generator reserves blocks of a counter in the database of `hf`, and permutes their numbers. Without a
- * database, pass `fileCounter(path)` and give each process its own `instance`. Ids are unique, but their
- * sequence numbers have gaps, and skip ahead after a restart or failover of PostgreSQL. After restoring a backup, pass
- * `counter.notBelow`. With `createShards`, all stores use the counter of the home store.
+ * database, pass `fileCounter(path)` and a `permutation`, and give each process its own `instance`. Ids are unique, but
+ * their sequence numbers have gaps: they skip ahead when a process or PostgreSQL starts, in case a restore or a failover
+ * has lost reservations. With `createShards`, all stores use the counter of the home store.
  *
  * If you use these ids as primary keys, inserts are scattered over the index, as with random ids. It is
- * better to use the sequence number as the key, and to `encode` it in your API.
+ * better to use the sequence number as a `bigint` key, and to `encode` it in your API.
  *
  * @throws CONFIG_INVALID with all problems of the options
  * @see Black and Rogaway, "Ciphers with arbitrary finite domains" (2002)
  * @example
  * ```ts
- * const ids = createIdGenerator(hf, { permutation: feistel({ key: secretKey }) })
+ * const ids = createIdGenerator(hf)
  * const id = await ids.next()
  * ```
  */
@@ -74,36 +76,36 @@ export function createIdGenerator(
       hasMethods('the first argument', source, 'the result of holdfast(db), or a counter', 'open'),
       typeof options?.instance === 'number' || 'a counter outside the database needs its own instance number',
     )
-    const { log, ...settings } = resolveOptions(subject, Options, options)
-    warnOfPublicKeys(settings.permutation, log)
-    return new PermutedIds({ ...settings, source: source as SequenceSource, log: log ?? consoleLog })
+    const { log = consoleLog, permutation, ...settings } = resolveOptions(subject, Options, options)
+    checkArguments(
+      subject,
+      permutation !== undefined ||
+        "a counter outside the database needs a permutation; pass feistel({ key }), or multiplicative('public') if it has issued ids without one",
+    )
+    return new PermutedIds({
+      ...settings,
+      source: source as SequenceSource,
+      permutation: () => permutation,
+      log,
+    })
   }
   const internals = internalsOf(subject, source as AnyHoldfast)
-  // The stores of `createShards` share the counter of their home store, or each would issue the same ids.
-  const { store } = internals.home ?? internals
   const schema = isObject('instance', options?.instance) === true ? WithLease : InDatabase
-  const { instance, counter, log = internals.log, ...settings } = resolveOptions(subject, schema, options)
-  warnOfPublicKeys(settings.permutation, log)
+  const {
+    instance,
+    counter,
+    permutation,
+    log = internals.log,
+    ...settings
+  } = resolveOptions(subject, schema, options)
+  const { store } = homeOf(internals)
+  const stored = storeCounter(store, counter)
   return new PermutedIds({
     ...settings,
     store,
-    source: storeCounter(store, counter),
+    source: stored,
+    permutation: () => permutation ?? stored.permutation(),
     instance: typeof instance === 'number' ? instance : leasedInstance(store, instance.leased, log),
     log,
   })
-}
-
-let warned = false
-
-function warnOfPublicKeys({ name, warnPublicKeys }: Permutation, log: Log | undefined): void {
-  if (!warnPublicKeys) return
-  const text =
-    `${name}() uses the public default keys, so anyone can decode your ids; ` +
-    `pass your own keys, or use ${name}('public') to accept this`
-  if (log !== undefined) {
-    log.warn(text)
-  } else if (!warned) {
-    warned = true
-    process.emitWarning(text, { type: 'HoldfastWarning', code: 'HOLDFAST_PUBLIC_KEYS' })
-  }
 }

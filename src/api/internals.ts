@@ -26,6 +26,8 @@ export interface Internals extends Transport {
   readonly log: Log
   /** Set by `createShards`: the store that has the locks and the counter of ids. */
   home?: Internals
+  /** True if locks or an id generator use this store because it had no `home`. */
+  isOwnHome?: boolean
   /** Set by `createShards`, so that stores can share a broker. */
   wrapBroker?: (broker: Broker) => Promise<Broker>
   /** The brokers that topics can name. Each has an outbox of the same name. */
@@ -127,4 +129,10 @@ export interface AnyShards {
 export function storesOf(subject: string, given: AnyHoldfast | AnyShards): Store | NamedStores {
   const shards = (given as Partial<AnyShards> | undefined)?.[SHARDS]
   return shards?.stores ? () => shards.stores() : internalsOf(subject, given as AnyHoldfast).store
+}
+
+/** Returns the store for locks and ids. The stores of `createShards` share one, or each would issue the same ids. */
+export function homeOf(internals: Internals): Internals {
+  if (internals.home === undefined) internals.isOwnHome = true
+  return internals.home ?? internals
 }

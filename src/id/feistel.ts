@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/validation/arguments.ts'
 import { count, resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
@@ -20,7 +21,7 @@ const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
  * A Feistel network over two halves of 32 bits: consecutive ids look unrelated. This is not encryption,
  * because the round function is designed for speed and its security has not been analyzed.
  *
- * Without keys, or with `'public'`, it uses the key of Python's permid64.
+ * With `'public'`, it uses the key of Python's permid64, so anyone can decode the ids.
  * @throws CONFIG_INVALID for keys out of range
  * @see Luby and Rackoff, "How to construct pseudorandom permutations from pseudorandom functions" (1988)
  * @example
@@ -28,8 +29,9 @@ const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
  * const ids = createIdGenerator(hf, { permutation: feistel({ key: secretKey }) })
  * ```
  */
-export function feistel(keys?: FeistelKeys | 'public'): Permutation {
-  const given = keys === undefined || keys === 'public' ? PUBLIC : keys
+export function feistel(keys: FeistelKeys | 'public'): Permutation {
+  checkArguments('feistel', keys !== undefined || "pass { key }, or 'public' if anyone may decode your ids")
+  const given = keys === 'public' ? PUBLIC : keys
   const { key, rounds } = resolveOptions('feistel', FeistelKeys, given)
   const roundKeys = roundKeysOf(key, rounds)
   const last = rounds - 1
@@ -56,7 +58,6 @@ export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   }
   return {
     name: 'feistel',
-    warnPublicKeys: keys === undefined,
     encode(raw) {
       checkId('raw', raw)
       fill(one, 0, 1, Number(raw >> 32n), Number(raw & 0xffffffffn))

@@ -20,7 +20,7 @@ import { checkFits, type OpenSequence, type SequenceSource } from './source.ts'
  * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts
- * const ids = createIdGenerator(fileCounter('ids.state'), { instance: 7 })
+ * const ids = createIdGenerator(fileCounter('ids.state'), { instance: 7, permutation: feistel({ key: secretKey }) })
  * ```
  */
 export function fileCounter(path: string): SequenceSource {

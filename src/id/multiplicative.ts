@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
@@ -20,16 +21,19 @@ const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x
  * `id = multiplier * raw + offset` modulo 2^64. The fastest and weakest permutation: the difference of two
  * consecutive ids reveals the multiplier.
  *
- * If you pass no keys, it uses the public constants of Python's permid64, and the generator logs a warning.
- * Pass `'public'` to use these constants without the warning.
+ * With `'public'`, it uses the constants of Python's permid64, so anyone can decode the ids.
  * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  * @example
  * ```ts
  * const permutation = multiplicative({ multiplier: 0xd1342543de82ef95n, offset: 17n })
  * ```
  */
-export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutation {
-  const given = keys === undefined || keys === 'public' ? PUBLIC : keys
+export function multiplicative(keys: MultiplicativeKeys | 'public'): Permutation {
+  checkArguments(
+    'multiplicative',
+    keys !== undefined || "pass { multiplier, offset }, or 'public' if anyone may decode your ids",
+  )
+  const given = keys === 'public' ? PUBLIC : keys
   const { multiplier, offset } = resolveOptions('multiplicative', MultiplicativeKeys, given)
   const inverse = inverseOf(multiplier)
   const stepLow = Number(multiplier & 0xffffffffn)
@@ -37,7 +41,6 @@ export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutatio
   const encode = (raw: bigint): bigint => (multiplier * raw + offset) & ID_MAX
   return {
     name: 'multiplicative',
-    warnPublicKeys: keys === undefined,
     encode(raw) {
       checkId('raw', raw)
       return encode(raw)

@@ -7,8 +7,6 @@
  */
 export interface Permutation {
   readonly name: string
-  /** True if the generator should warn that the default keys are not secret. */
-  readonly warnPublicKeys: boolean
   /** `encode` and `decode` accept and return 0 to 2^64 - 1. @throws CONFIG_INVALID for other values */
   encode(raw: bigint): bigint
   decode(id: bigint): bigint

@@ -11,11 +11,13 @@ import { composeRaw, type IdParts, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
 import type { Permutation } from './permutation.ts'
 import { LOST_NUMBERS_MAX, type OpenSequence, RESERVE_MAX, type SequenceSource } from './source.ts'
+import { decodeWithoutKey } from './stored-key.ts'
 
 interface IdSettings {
   readonly instance: number | InstanceSource
   readonly source: SequenceSource
-  readonly permutation: Permutation
+  /** Returns undefined while the counter's stored key has not been read. */
+  readonly permutation: () => Permutation | undefined
   readonly blockSize: number
   readonly prefetch: boolean
   readonly log: Log
@@ -46,12 +48,19 @@ export interface IdGenerator extends AsyncDisposable {
    */
   fill(ids: BigUint64Array): Promise<void>
 
-  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
+  /**
+   * Reads the counter's stored key, which `decode` and `encode` need. `next` and `fill` do so too. Resolves at once if you
+   * have passed a `permutation`.
+   * @throws the errors of `next`
+   */
+  ready(): Promise<void>
+
+  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer, or the generator is not `ready` */
   decode(id: bigint): IdParts
 
   /**
    * Returns the id for `parts`. Use it to turn a number from a database sequence into a public id.
-   * @throws CONFIG_INVALID
+   * @throws CONFIG_INVALID if a part is out of range, or the generator is not `ready`
    */
   encode(parts: IdParts): bigint
 
@@ -84,7 +93,6 @@ interface Block {
  */
 export class PermutedIds implements IdGenerator {
   readonly #options: IdSettings
-  readonly #permutation: Permutation
   readonly #stop = new AbortController()
   /** Precomputed ids for `next` and `tryNext`. `#windowHalves` is a 32-bit view of the same memory. */
   readonly #window = new BigUint64Array(WINDOW)
@@ -102,7 +110,6 @@ export class PermutedIds implements IdGenerator {
 
   constructor(options: IdSettings) {
     this.#options = options
-    this.#permutation = options.permutation
   }
 
   get signal(): AbortSignal {
@@ -137,12 +144,17 @@ export class PermutedIds implements IdGenerator {
     }
   }
 
+  async ready(): Promise<void> {
+    if (this.#options.permutation() === undefined) await this.#awaitBlock('ids.ready', 1)
+  }
+
   decode(id: bigint): IdParts {
-    return splitRaw(this.#permutation.decode(id))
+    const raw = this.#options.permutation() === undefined ? decodeWithoutKey(id) : undefined
+    return splitRaw(raw ?? this.#permutation('ids.decode').decode(id))
   }
 
   encode(parts: IdParts): bigint {
-    return this.#permutation.encode(composeRaw(parts))
+    return this.#permutation('ids.encode').encode(composeRaw(parts))
   }
 
   close(): Promise<void> {
@@ -155,6 +167,16 @@ export class PermutedIds implements IdGenerator {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  #permutation(subject: string): Permutation {
+    const permutation = this.#options.permutation()
+    checkArguments(
+      subject,
+      permutation !== undefined ||
+        "the counter's key has not been read yet; await ids.ready() first, or pass the permutation of your existing ids",
+    )
+    return permutation as Permutation
   }
 
   #throwStopped(): never {
@@ -191,7 +213,7 @@ export class PermutedIds implements IdGenerator {
     const block = this.#block
     const taken = Math.min(count, block.left)
     const high = (((this.#opened as Opened).instance << 16) | Math.floor(block.first / TWO_32)) >>> 0
-    this.#permutation.fill(halves, 2 * at, taken, high, block.first % TWO_32)
+    this.#permutation('ids.next').fill(halves, 2 * at, taken, high, block.first % TWO_32)
     if (BIG_ENDIAN) swapPairs(halves, 2 * at, taken)
     block.first += taken
     block.left -= taken
@@ -250,7 +272,7 @@ export class PermutedIds implements IdGenerator {
     let first = await source.reserve(count)
     if (first < this.#reservedEnd) {
       this.#options.log.warn(
-        'the id counter went backwards; other generators with this instance number could repeat ids unless you set the notBelow option on their counters',
+        'the id counter went backwards, because the database has lost commits; skipping the numbers that may be in use',
         { instance, found: first, reserved: this.#reservedEnd },
       )
     }

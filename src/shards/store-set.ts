@@ -286,6 +286,9 @@ export class StoreSet {
       (typeof name === 'string' && /^[\w-]{1,63}$/.test(name)) ||
         `the name of a store must have 1 to 63 letters, digits, - or _, got ${show(name)}`,
       others.every((other) => other.hf !== hf) || `"${name}" needs its own holdfast(db)`,
+      name === home ||
+        internals.isOwnHome !== true ||
+        `"${name}" already has locks or an id generator, which the other stores would not share; create them in define, or after createShards`,
     )
     internals.home = internalsOf(subject, stores[home] as AnyStore)
     const defined = this.#define(hf as never, name)

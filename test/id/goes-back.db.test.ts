@@ -1,6 +1,7 @@
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { keepStore } from '#support/go-back'
 import { hfOn } from '#support/on-store'
+import { openStoreAt } from '#support/store-at'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { createIdGenerator } from '../../src/api/ids.ts'
 import { silentLog } from '../../src/core/diagnostics/log.ts'
@@ -37,16 +38,23 @@ describe.each(inThisRun(storeKinds))('an id counter after %s is restored from a 
     expect(new Set(made).size).toBe(5)
   })
 
-  it('repeats ids in a new generator unless it has notBelow', async () => {
+  it.each([0, 9])('repeats no id in a new process, with instance %i', async (instance) => {
     await using opened = await freshStore(kind)
-    const firstId = async (notBelow: bigint): Promise<bigint> => {
-      await using ids = createIdGenerator(hfOn(opened.store), { ...options, counter: { notBelow } })
-      return ids.decode(await ids.next()).sequence
+    const inNewProcess = async (instance: number, atMs: number) => {
+      await using process = openStoreAt(opened.at)
+      vi.spyOn(process.store.clock, 'now').mockReturnValue(atMs)
+      await using ids = createIdGenerator(hfOn(process.store), { instance })
+      const issued = new BigUint64Array(10_000)
+      await ids.fill(issued)
+      return [...issued]
     }
+    onTestFinished(() => void vi.restoreAllMocks())
+    const startMs = Date.UTC(2030, 0)
+    await inNewProcess(0, startMs)
     const goBack = await keepStore(opened)
-    const lost = await firstId(0n)
+    const lost = await inNewProcess(instance, startMs + 60_000)
     await goBack()
-    expect(await firstId(0n)).toBe(lost)
-    expect(await firstId(100n)).toBe(100n)
+    const again = await inNewProcess(instance, startMs + 120_000)
+    expect(new Set([...lost, ...again]).size).toBe(20_000)
   })
 })

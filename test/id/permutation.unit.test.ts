@@ -7,6 +7,7 @@ import { composeRaw, splitRaw } from '../../src/id/layout.ts'
 import { memoryCounter } from '../../src/id/memory-counter.ts'
 import { multiplicative } from '../../src/id/multiplicative.ts'
 import type { Permutation } from '../../src/id/permutation.ts'
+import { withStoredKey } from '../../src/id/stored-key.ts'
 import { base62, crockford32 } from '../../src/id/text.ts'
 
 const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n })
@@ -117,27 +118,20 @@ describe('permutations', () => {
   })
 })
 
-describe('a generator', () => {
-  it('warns about public keys unless the caller chose them explicitly', () => {
-    const warnings: string[] = []
-    const nothing = (): void => {}
-    const log = {
-      debug: nothing,
-      info: nothing,
-      error: nothing,
-      warn: (text: string) => void warnings.push(text),
-    }
-    const make = (permutation: Permutation) =>
-      createIdGenerator(memoryCounter(), { instance: 1, permutation, log })
-    make(multiplicative('public'))
-    make(feistel({ key: 1n }))
-    expect(warnings).toEqual([])
-    make(multiplicative())
-    make(feistel())
-    expect(warnings).toHaveLength(2)
-    expect(warnings[0]).toContain('anyone can decode')
-  })
+it.each([0n, 2n ** 32n - 50n, 2n ** 47n - 50n, 2n ** 64n - 100n])(
+  'fills, encodes and decodes the same ids with a stored key, from %s',
+  (first) => {
+    const permutation = withStoredKey(0x1234abcdn)
+    const halves = new Uint32Array(200)
+    permutation.fill(halves, 0, 100, Number(first >> 32n), Number(first & 0xffffffffn))
+    const raws = Array.from({ length: 100 }, (_, i) => first + BigInt(i))
+    const ids = [...new BigUint64Array(halves.buffer)]
+    expect(ids).toEqual(raws.map(permutation.encode))
+    expect(ids.map(permutation.decode)).toEqual(raws)
+  },
+)
 
+describe('a generator', () => {
   it('returns unique ids if next, tryNext and fill are mixed', async () => {
     const ids = createIdGenerator(memoryCounter(), {
       instance: 42,

@@ -4,6 +4,7 @@ import { createIdGenerator, feistel } from 'holdfast/id'
 import { createShards } from 'holdfast/shards'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { createLocks } from '../../src/api/locks.ts'
 
 async function database(): Promise<string> {
   const fresh = await freshHoldfast('postgres')
@@ -54,6 +55,22 @@ it.each([0, { leased: {} }])('never issues an id in two stores, with the instanc
   }
   expect(issued.size).toBe(100)
 })
+
+it.each([createIdGenerator, createLocks])(
+  'rejects a store that has its own %o, unless it is the home',
+  async (create) => {
+    await using eu = await freshHoldfast('sqlite')
+    await using us = await freshHoldfast('sqlite')
+    await using own = create(us.hf)
+    const join = (home: 'eu' | 'us') =>
+      createShards({ stores: { eu: eu.hf, us: us.hf }, home, storeOf: (key) => key }, () => ({
+        own,
+        work: [],
+      })).all()
+    await expect(async () => join('eu')).rejects.toThrow('create them in define')
+    expect(await join('us')).toHaveLength(2)
+  },
+)
 
 it('logs no warning after a store was closed in which a saga has run a step, as after a move', async () => {
   const warnings: string[] = []

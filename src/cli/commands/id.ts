@@ -4,13 +4,18 @@ import { fileCounter, inspectFileCounter } from '../../id/file-counter.ts'
 import { splitRaw } from '../../id/layout.ts'
 import { multiplicative } from '../../id/multiplicative.ts'
 import type { Permutation } from '../../id/permutation.ts'
+import { withStoredKey } from '../../id/stored-key.ts'
 import { base62, crockford32, decimal, type ParsedId, readId } from '../../id/text.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 const KEYS: Readonly<Record<string, OptionSpec>> = {
-  permutation: { type: 'string', value: 'NAME', summary: 'multiplicative (default) or feistel' },
+  permutation: {
+    type: 'string',
+    value: 'NAME',
+    summary: "multiplicative (default), feistel, or stored for the key of a database's counter",
+  },
   multiplier: {
     type: 'string',
     value: 'N',
@@ -21,7 +26,11 @@ const KEYS: Readonly<Record<string, OptionSpec>> = {
     value: 'N',
     summary: 'offset of the multiplicative permutation; default: a public value',
   },
-  key: { type: 'string', value: 'N', summary: 'key of the feistel permutation; default: a public value' },
+  key: {
+    type: 'string',
+    value: 'N',
+    summary: 'key of the feistel or stored permutation; default: a public value',
+  },
   rounds: { type: 'string', value: 'N', summary: 'rounds of the feistel permutation; default 6' },
 }
 const TEXT: OptionSpec = { type: 'string', value: 'FORM', summary: 'decimal, base62 or crockford32' }
@@ -172,7 +181,7 @@ function lines(data: object): string[] {
   return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
 }
 
-/** Builds the permutation from the options. Falls back to the public default keys without a warning. */
+/** Builds the permutation from the options. Falls back to the public keys. */
 function permutationOf(invocation: Invocation): Permutation {
   const name = textValue(invocation, 'permutation') ?? 'multiplicative'
   const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) =>
@@ -197,7 +206,12 @@ function permutationOf(invocation: Invocation): Permutation {
       rounds: wholeNumber(invocation, 'rounds', { min: 2, max: 32 }) ?? 6,
     })
   }
-  throw usageError(`--permutation must be multiplicative or feistel, got "${name}"`)
+  if (name === 'stored') {
+    if (key === undefined || (multiplier ?? offset ?? rounds) !== undefined)
+      throw usageError('--permutation stored takes only --key, the permutation_key in holdfast_id_counter')
+    return withStoredKey(key)
+  }
+  throw usageError(`--permutation must be multiplicative, feistel or stored, got "${name}"`)
 }
 
 function textForm(invocation: Invocation): ParsedId['text'] | undefined {

@@ -1,7 +1,7 @@
 import { findWork } from '../../admin/actions/named-work.ts'
 import { definitionsIn } from '../../api/admin.ts'
 import { createIdGenerator } from '../../api/ids.ts'
-import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
+import { type AnyHoldfast, homeOf, internalsOf } from '../../api/internals.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
@@ -49,11 +49,10 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
   const settings = resolveSettings(options, internals.log)
   const definitions = definitionsIn('serveThrift', settings.work)
   if (settings.lockEngine === undefined) internals.requireBackground('serveThrift')
-  const { host, log, drainTimeoutMs, lockEngine = storeLocks((internals.home ?? internals).store) } = settings
+  const { host, log, drainTimeoutMs, lockEngine = storeLocks(homeOf(internals).store) } = settings
   const locks = new RemoteLocks(lockEngine, settings.maxLocks)
   let ownIds: IdGenerator | undefined
 
-  /** Creates the default generator on first use, so that its warning appears only if clients use ids. */
   function generator(): IdGenerator {
     if (settings.ids !== undefined) return settings.ids
     ownIds ??= createIdGenerator(hf, { log })
@@ -78,7 +77,10 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
       await generator().fill(ids)
       return [...new BigInt64Array(ids.buffer)]
     }),
-    handler(decodeId, async ({ id }) => generator().decode(BigInt.asUintN(64, id))),
+    handler(decodeId, async ({ id }) => {
+      await generator().ready()
+      return generator().decode(BigInt.asUintN(64, id))
+    }),
   ])
 
   const part: Background = background(
