@@ -77,10 +77,10 @@ export interface RecordReplica<Tx, C extends Collections> {
   readonly members: readonly ReplicaId[]
   /**
    * Writes a record and publishes the change, both in `tx`. If you have no other writes, pass `hf`. With the `context` of an
-   * earlier read, the value replaces only the versions of that read. Without one, it replaces all stored versions.
+   * earlier read, the value replaces only the versions of that read. Only `last-writer-wins` can replace a record
+   * without one. Stored fields that the schema does not declare are kept.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written;
-   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change, or if a `multi-value` record
-   * exists and `context` is missing
+   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change, or if an undeclared field cannot be kept
    */
   put<Name extends PlainName<C>>(
     tx: Tx | AnyHoldfast,
@@ -92,7 +92,7 @@ export interface RecordReplica<Tx, C extends Collections> {
   /**
    * Locks the record, calls `change` once with its value and writes the result. If the record does not exist, the
    * value is undefined. With a schema, `change` receives and returns an input of the schema, so no transform applies twice.
-   * The value includes stored fields that the schema does not declare. Spread it, so that the fields of newer members survive.
+   * The value includes stored fields that the schema does not declare. They are kept, but spread each list item that you change.
    *
    * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast
    * chooses that name, so that no two changes get the same number, even after a restore.
@@ -115,7 +115,7 @@ export interface RecordReplica<Tx, C extends Collections> {
   ): Promise<Change>
   /**
    * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
-   * @throws CONFIG_INVALID if the collection has a `Mergeable`, or if a `multi-value` record exists and `context` is missing
+   * @throws CONFIG_INVALID if the collection has a `Mergeable`; REPLICA_STALE_CONTEXT as for `put`
    */
   delete(
     tx: Tx | AnyHoldfast,

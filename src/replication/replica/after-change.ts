@@ -1,7 +1,7 @@
 import type { Transaction } from '../../store/store.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { recordExists } from './policy.ts'
-import type { RecordChange } from './record-rows.ts'
+import { type RecordChange, setEarly } from './record-rows.ts'
 import { isTombstone, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -16,6 +16,8 @@ export interface ChangeSettings {
 export interface SettledChange extends RecordChange {
   /** The new state with all concurrent versions, including those that `settle` has removed from `after`. */
   readonly concurrent: RecordState
+  /** The versions of an old backup that were deleted again (see old-backup.ts). */
+  readonly discarded?: RecordState | undefined
 }
 
 /**
@@ -28,9 +30,14 @@ export async function afterChange(
   change: SettledChange,
 ): Promise<void> {
   const { record, concurrent, after } = change
-  // A member with newer code may send a collection that is not declared here yet. Its records are only stored.
   const collection = options.collections.get(record.collection)
-  if (collection === undefined) return
+  if (collection === undefined) return setEarly(tx, record, true)
+  if (collection.logConflicts && change.discarded !== undefined)
+    await logConflict(
+      tx,
+      { ...(await describeConflict(record, change.discarded, collection)), decision: { kind: 'deleted' } },
+      collection.conflictRetentionMs,
+    )
   if (collection.logConflicts && isNewConflict(change))
     await logConflict(
       tx,

@@ -112,6 +112,8 @@ class Exchange {
   #sent = 0
   #notPulled = 0
   #notPushed = 0
+  /** The side that has sent records from an old backup. It lacks their deletions, so it must not count as up to date. */
+  #restored: 'here' | 'peer' | undefined
 
   constructor(settings: ExchangeSettings) {
     this.#settings = settings
@@ -135,8 +137,8 @@ class Exchange {
       )
       await this.#push([...onlyHere, ...behind], answer.atMs)
     }
-    const hasPulled = this.#notPulled === 0
-    const hasPushed = this.#notPushed === 0
+    const hasPulled = this.#notPulled === 0 && this.#restored !== 'here'
+    const hasPushed = this.#notPushed === 0 && this.#restored !== 'peer'
     await this.#ask({ ask: 'done', atMs: answer.atMs, hasPulled, hasPushed, progress })
     await recordExchange(store, options, {
       peer,
@@ -231,11 +233,12 @@ class Exchange {
         : Math.max(this.#pageBytes / 2, PAGE_BYTES_MIN)
       if (page.answered === 0 && (page.after ?? -1) <= (position ?? -1))
         throw malformedPeerMessage('a page must end after the previous page')
-      const { accepted, merged, refused } = await receivePage(this.#settings, {
+      const { accepted, merged, refused, hasOldBackup } = await receivePage(this.#settings, {
         ...this.#settings,
         states: page.states,
       })
       this.#merged += merged
+      if (hasOldBackup) this.#restored = 'peer'
       this.#notPulled += refused + this.#warnOfOversized(page)
       for (const digest of unpack('digests', page.lacking)) atPeer.delete(digest)
       if (hasRecords) for (const { record, state } of accepted) atPeer.add(digestOf(record, state).digest)
@@ -257,7 +260,8 @@ class Exchange {
     let position: number | undefined
     while (buckets.length > 0) {
       const page = await readPage(store, peer, { buckets, after: position, maxBytes: PUSH_BYTES })
-      const { refused } = await this.#ask({ ask: 'push', states: page.states, atMs })
+      const { refused, hasOldBackup } = await this.#ask({ ask: 'push', states: page.states, atMs })
+      if (hasOldBackup) this.#restored = 'here'
       this.#sent += page.states.length
       this.#notPushed += refused + this.#warnOfOversized(page)
       buckets = buckets.slice(page.answered)

@@ -1,7 +1,7 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
-import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { decodeHlcTimestamp, emptyVector, includesDot, type VersionVector } from '../crdt/index.ts'
 import { afterChange, type ChangeSettings, type SettledChange } from './after-change.ts'
 import { readFloors, storedMaxAgeMs } from './members.ts'
 import { settle } from './policy.ts'
@@ -29,6 +29,8 @@ export interface IncomingState {
   readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number | undefined }
   /** True for a deletion that this store has received in an earlier pull. */
   readonly isPulledDeletion?: boolean
+  /** The versions that this store has had before the sender was restored. See old-backup.ts. */
+  readonly fromOldBackup?: RecordState['alive'] | undefined
 }
 
 export type Merged =
@@ -111,7 +113,11 @@ function planMerge(
   incoming: IncomingState,
   before: RecordState | undefined,
 ): MergedChange | undefined {
-  const { record, state } = incoming
+  const { record } = incoming
+  const { context, alive } = incoming.state
+  const deleted =
+    incoming.fromOldBackup?.filter((dot) => !includesDot(before?.context ?? emptyVector, dot)) ?? []
+  const state = { context, alive: alive.filter((dot) => !deleted.includes(dot)) }
   const concurrent = before === undefined ? state : mergeRecords(before, state)
   if (concurrent === before) return undefined
   return {
@@ -119,6 +125,7 @@ function planMerge(
     before,
     concurrent,
     after: settle(concurrent, options.collections.get(record.collection)?.merge),
+    discarded: deleted.length === 0 ? undefined : { context, alive: deleted },
     incoming,
   }
 }
@@ -209,8 +216,7 @@ async function warnOfUnreadable(
   const undeclared = changes.find(({ record }) => !collections.has(record.collection))?.record.collection
   if (undeclared !== undefined)
     log.warn(
-      'received records of a collection that this member has not declared; check its spelling, or deploy code that declares it. ' +
-        'Records that arrive before that deploy have no change events, so copy them with replica.list() before you start a consumer',
+      'received records of a collection that this member has not declared; check its spelling, or deploy code that declares it',
       { collection: undeclared },
     )
   const failures: (RecordId & { error: unknown })[] = []

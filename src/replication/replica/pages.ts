@@ -11,6 +11,7 @@ import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { checkStamps, type IncomingState, type MergeSettings, mergePage } from './merge-incoming.ts'
 import { decodeState } from './message.ts'
+import { AGE_MARGIN_MS, recognizeOldBackup } from './old-backup.ts'
 import { PAGE_BYTES_MAX, PAGE_BYTES_MIN, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
 import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
 import { type Bucket, listByBucket } from './sums/buckets.ts'
@@ -64,16 +65,19 @@ export async function readRecent(store: Store, peer: ReplicaId): Promise<SentSta
 export async function receivePage(
   settings: MergeSettings & { readonly store: Store },
   { peer, states, signal }: { peer: ReplicaId; states: readonly SentState[]; signal?: AbortSignal },
-): Promise<{ accepted: readonly IncomingState[]; merged: number; refused: number }> {
+): Promise<{ accepted: readonly IncomingState[]; merged: number; refused: number; hasOldBackup: boolean }> {
   const { store, options } = settings
   const accepted: IncomingState[] = []
   const refusals: { collection: string; key: string; error: unknown }[] = []
+  const wasHere = await recognizeOldBackup(store, { id: options.id, peer }, states)
   for (const [collection, key, json, wasPulled] of states) {
     try {
+      const state = decodeState(json)
       const incoming = {
         record: { collection, key },
-        state: decodeState(json),
+        state,
         isPulledDeletion: wasPulled === 1,
+        fromOldBackup: wasHere && state.alive.filter((dot) => 'value' in dot.value && wasHere(dot)),
       }
       checkStamps(options, incoming, store.clock.now())
       accepted.push(incoming)
@@ -84,7 +88,12 @@ export async function receivePage(
   }
   if (refusals.length > 0)
     options.log.warn('could not merge a record of a peer', { peer, records: refusals.length, ...refusals[0] })
-  return { accepted, merged: await mergePage(settings, store, accepted, signal), refused: refusals.length }
+  return {
+    accepted,
+    merged: await mergePage(settings, store, accepted, signal),
+    refused: refusals.length,
+    hasOldBackup: accepted.some((one) => one.fromOldBackup?.length),
+  }
 }
 
 /** Chooses the records of one page by their sizes, before any value is loaded. */
@@ -142,14 +151,19 @@ async function readStates(store: Store, peer: ReplicaId, keyHashes: readonly num
     where replica = ${peer}
       and has_ours_at_ms <= ${dialect.nowMs}
   )`
-  const rows = await readOnPrimary<KeyedRow & { was_pulled: unknown }>(
+  const rows = await readOnPrimary<KeyedRow & { was_pulled: unknown; pulled_ms: unknown }>(
     store,
     replanned(sql`
       select
         collection, record_key, vector, siblings,
-        case when dead = 1 and changed_at_ms < ${pulledAtMs} then 1 else 0 end as was_pulled
+        case when dead = 1 and changed_at_ms < ${pulledAtMs} then 1 else 0 end as was_pulled,
+        ${dialect.nowMs} - (select pulled_at_ms from ${table('replica_member')} where replica = ${peer}) as pulled_ms
       from ${table('replica_record')}
       where ${dialect.isOneOf(sql`key_hash`, 'bigint', keyHashes)}`),
   )
-  return rows.map((row) => [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)])
+  return rows.map((row): SentState => {
+    const fields = [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)] as const
+    const pulledAgoMs = Number(row.pulled_ms)
+    return pulledAgoMs > AGE_MARGIN_MS ? [...fields, pulledAgoMs] : [...fields]
+  })
 }

@@ -34,9 +34,18 @@ const whole = count(0, Number.MAX_SAFE_INTEGER)
 const bucket = v.pipe(v.string(), v.regex(/^[0-9a-f]{2,}$/), v.maxLength(KEY_HASH_DIGITS))
 /** The collection, the key and the encoded state. */
 const record = [storedName(100), storedName(), v.unknown()] as const
-/** The last field is 1 for a deletion that the receiver has received before. */
-const state = v.tuple([...record, count(0, 1)])
-export type SentState = v.InferOutput<typeof state>
+/**
+ * The fourth field is 1 for a deletion that the receiver has received before. The fifth is the age of the sender's
+ * `pulled_at_ms` for the receiver, if that is old (see old-backup.ts).
+ */
+export type SentState = [
+  collection: string,
+  key: string,
+  state: unknown,
+  wasPulled: number,
+  pulledAgoMs?: number,
+]
+const states = v.array(v.tuple([...record, count(0, 1), v.optional(whole)]) as v.GenericSchema<SentState>)
 
 /** How up to date the sender is (see progress.ts). */
 const progress = v.object({
@@ -63,7 +72,7 @@ const Body = v.variant('ask', [
     maxBytes: count(1, PAGE_BYTES_MAX),
   }),
   /** Asks the receiver to merge a page of records. `atMs` comes from the response to `sums`. */
-  v.object({ ask: v.literal('push'), states: v.array(state), atMs: whole }),
+  v.object({ ask: v.literal('push'), states, atMs: whole }),
   /** Ends an exchange, and says in which directions it was complete. `atMs` comes from the response to `sums`. */
   v.object({ ask: v.literal('done'), atMs: whole, hasPulled: v.boolean(), hasPushed: v.boolean(), progress }),
   /** Asks the receiver to merge and commit one record. `atMs` is the sender's time. */
@@ -81,12 +90,12 @@ const ANSWERS = {
     /** The checksums of the top buckets. Null if the totals are equal. */
     sums: v.nullable(v.string()),
     /** The records that have changed since the last complete exchange, if the totals differ and these fit into one page. */
-    recent: v.array(state),
+    recent: states,
     progress,
   }),
   split: v.object({ sums: v.string() }),
   states: v.object({
-    states: v.array(state),
+    states,
     /** The digests in the finished buckets that the responding store lacks. */
     lacking: v.string(),
     /** How many of the buckets are finished. The caller requests the rest again, with `after`. */
@@ -95,7 +104,11 @@ const ANSWERS = {
     /** The number of records that do not fit into any response. */
     oversized: whole,
   }),
-  push: v.object({ refused: whole }),
+  push: v.object({
+    refused: whole,
+    /** True if the page had records from an old backup, whose deletions the sender has yet to pull. */
+    hasOldBackup: v.optional(v.boolean()),
+  }),
   done: v.object({}),
   merge: v.object({ isStored: v.boolean() }),
 }

@@ -153,6 +153,19 @@ async function deleteRow(tx: Transaction, { collection, key }: RecordId): Promis
       and record_key = ${key}`)
 }
 
+/** Marks a record that has arrived before its collection was declared (see early-records.ts). The caller has locked it. */
+export async function setEarly(
+  tx: Transaction,
+  { collection, key }: RecordId,
+  isEarly: boolean,
+): Promise<void> {
+  await tx.execute(sql`
+    update ${tx.store.table('replica_record')}
+    set is_early = ${isEarly ? 1 : null}
+    where collection = ${collection}
+      and record_key = ${key}`)
+}
+
 async function lockRecord(tx: Transaction, { collection, key }: RecordId): Promise<RecordState | undefined> {
   const { dialect } = tx.store
   const [row] = await tx.query<RecordRow>(sql`

@@ -78,8 +78,7 @@ export function writeRecord(state: RecordState, write: RecordWrite): RecordState
     own,
     maxDriftMs = Infinity,
   } = write
-  const isReplaced = (dot: Dot) =>
-    includesDot(past, dot) || (dot.replica === own?.replica && dot.count === own.count)
+  const isReplaced = (dot: Dot) => hasSeen({ past, own }, dot)
   const earlier = state.alive.flatMap((dot) => {
     const stamp = decodeHlcTimestamp(dot.value.at)
     return isReplaced(dot) && stamp.wallMs > nowMs + maxDriftMs ? [] : [stamp]
@@ -90,6 +89,11 @@ export function writeRecord(state: RecordState, write: RecordWrite): RecordState
   const dot = nextDot(withDot(seen, { replica: writer, count: countFloor }), writer)
   const kept = state.alive.filter((one) => !isReplaced(one))
   return { context: withDot(seen, dot), alive: withLiveDot(kept, { ...dot, value: version }) }
+}
+
+/** True if a writer has seen the version `dot`, so that its write replaces that version. */
+export function hasSeen({ past, own }: { past: VersionVector; own?: Dot | undefined }, dot: Dot): boolean {
+  return includesDot(past, dot) || (dot.replica === own?.replica && dot.count === own.count)
 }
 
 function lastStamp(stamps: readonly HlcTimestamp[], replica: ReplicaId): HlcTimestamp {

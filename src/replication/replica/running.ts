@@ -18,6 +18,7 @@ import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { ReplicaId } from '../crdt/index.ts'
+import { announceEarlyRecords } from './early-records.ts'
 import { exchange, type PullReport } from './exchange.ts'
 import {
   deleteFutureInstants,
@@ -196,6 +197,9 @@ export class RunningReplica implements Background {
     )
     tasks.push(
       periodic('discard future times', PRUNE_MS, () => deleteFutureInstants(store)),
+      periodic('publish early records', EARLY_RECORDS_MS, (signal) =>
+        announceEarlyRecords(this.#replica, signal),
+      ),
       (inner) => this.#watchDelivery(inner),
       usesBroker
         ? (inner) => this.#useBroker(inner)
@@ -337,6 +341,8 @@ const SILENT_INTERVALS_MAX = 3
 const DELIVERY_INTERVAL_MIN_MS = 1_000
 /** How often times from the future, and changes that no broker will send, are discarded. */
 const PRUNE_MS = 60_000
+/** Processes with older code go on receiving records during a deploy, so one search at the start is not enough. */
+const EARLY_RECORDS_MS = 10_000
 
 /** The inbox's deduplication window. It can be short, because merging a message twice changes nothing. */
 const INBOX_WINDOW_MS = 3_600_000

@@ -49,7 +49,8 @@ async function answer(replica: LocalReplica, question: PeerRequest): Promise<Pee
     case 'push': {
       const { from: peer, states, atMs } = question
       if (await isTooOld(store, { atMs })) return { refused: states.length }
-      return { refused: (await receivePage(replica, { peer, states })).refused }
+      const { refused, hasOldBackup } = await receivePage(replica, { peer, states })
+      return { refused, hasOldBackup }
     }
     case 'done': {
       const { from: peer, atMs, hasPulled, hasPushed, progress } = question

@@ -39,8 +39,6 @@ interface UpdateInput {
   readonly input: unknown
   /** With a schema, the stored JSON that `input` was read from. Undefined if a merge has computed a new value. */
   readonly source: unknown
-  /** With a schema, the stored JSON of the other versions that the merge function has received. */
-  readonly siblings: readonly unknown[]
 }
 
 /**
@@ -57,18 +55,17 @@ export async function readInput(collection: Collection, state: RecordState): Pro
   const { exists, value, values, versions } = await readValue(collection, state)
   if (values.length > 1)
     throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
-  if (schema === undefined || !exists) return { input: value, source: undefined, siblings: [] }
+  if (schema === undefined || !exists) return { input: value, source: undefined }
   const all = versionsOf(state, merge)
   const isSource = (version: RecordVersion) => !version.deleted && isDeepStrictEqual(version.value, value)
   const chosen = merge === 'last-writer-wins' ? latest(all) : all[versions.findIndex(isSource)]
-  const others = merge === 'last-writer-wins' ? [] : all.filter((version) => version !== chosen)
-  const stored = { source: chosen?.value, siblings: others.map((version) => version.value) }
+  const source = chosen?.value
   const isUnchanged = async () =>
     isDeepStrictEqual(await checkSchema(name, schema, structuredClone(value)), value)
-  if (await isUnchanged().catch(() => false)) return { input: value, ...stored }
+  if (await isUnchanged().catch(() => false)) return { input: value, source }
   if (chosen === undefined)
     throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: versions.length })
-  return { input: chosen.value, ...stored }
+  return { input: source, source }
 }
 
 /** @throws PAYLOAD_INVALID if a version that the policy needs is invalid here; REPLICA_MERGE_FAILED */

@@ -25,20 +25,21 @@ import { changeRecord, changeRecordOnce } from './record-rows.ts'
 import { checkRecordSize, type StoredState } from './record-size.ts'
 import {
   hashRecordId,
+  hasSeen,
   isTombstone,
   type RecordId,
   type RecordState,
   recordState,
   writeRecord,
 } from './record-state.ts'
-import { changeKeepingUnknown, warnOfReplacedFields } from './unknown-fields/unknown-fields.ts'
+import { changeKeepingUnknown, keepUnknownFields, warnUnlessKept } from './unknown-fields/unknown-fields.ts'
 import { encodeValue, readValue, withoutUnreadable } from './values.ts'
 import { memberOf, nameWriter } from './writer-name.ts'
 
 export const WriteOptions = v.object({
   /**
-   * The `context` from your last read or write of this record. Required if the collection is `multi-value`
-   * and the record exists. Default: the record's current context.
+   * The `context` from your last read or write of this record. Required if the record exists, unless the
+   * collection is `last-writer-wins`. Default: the record's current context.
    */
   context: v.optional(text),
   /**
@@ -48,12 +49,19 @@ export const WriteOptions = v.object({
   confirm: v.optional(flag),
   /** Overrides the collection's `onStale` option for this write. Default: the collection's option. */
   onStale: v.optional(oneOf('refuse', 'sibling')),
+  /**
+   * What happens to stored fields that the schema does not declare, and that the new value lacks. They may belong to a
+   * member with newer code, so use `drop` only for fields that no member needs. Default `keep`.
+   */
+  onUnknownFields: v.optional(oneOf('keep', 'drop')),
 })
 export type WriteOptions = v.InferInput<typeof WriteOptions>
 
 export const UpdateOptions = v.object({
   /** As for `put`. Default false. */
   confirm: WriteOptions.entries.confirm,
+  /** As for `put`. Default `keep`. */
+  onUnknownFields: WriteOptions.entries.onUnknownFields,
   /**
    * With `replace`, the versions that do not fit this member's schema or `Mergeable` are discarded at all members. If no
    * other version is left, `change` receives what it receives for a new record. Default `refuse`.
@@ -90,7 +98,7 @@ export async function putRecord(
   write: Write,
   value: unknown,
 ): Promise<Change | undefined> {
-  const { id, maxPayloadBytes } = replica.options
+  const { id } = replica.options
   const { collection, record } = write
   let planned: Planned | undefined
   const before = await changeRecord(tx, record, async (local = recordState.empty) => {
@@ -100,18 +108,27 @@ export async function putRecord(
     if (value !== undefined && missesDeletion(seen, local, collection))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     const encoded =
-      value === undefined ? undefined : { json: await encodeValue(collection, value, maxPayloadBytes) }
+      value === undefined ? undefined : { json: await encodePut(replica, write, { local, seen }, value) }
     const writer = await writerFor(tx, id, collection)
     planned = await plan(replica, tx, collection, { local, seen, writer, value: encoded })
-    if (encoded !== undefined)
-      await warnOfReplacedFields(replica.options, collection, {
-        before: local,
-        after: planned.after,
-        ...encoded,
-      })
     return planned.after
   })
   return planned && announce(replica, tx, write, before, planned)
+}
+
+async function encodePut(
+  { options }: ReplicaWriter,
+  { collection, record, given }: Write,
+  { local, seen }: { local: RecordState; seen: ClientContext },
+  value: unknown,
+): Promise<unknown> {
+  const json = await encodeValue(collection, value, options.maxPayloadBytes)
+  if (given.onUnknownFields === 'drop') return json
+  // Under `last-writer-wins`, the new version also hides those that its writer has not seen.
+  const alive = local.alive.filter((dot) => collection.merge === 'last-writer-wins' || hasSeen(seen, dot))
+  const whole = await keepUnknownFields('replica.put', collection, { ...local, alive }, json)
+  if (whole !== json) checkRecordSize(options, record, whole, undefined)
+  return whole
 }
 
 /** Replaces all versions of the record with the result of `change`. */
@@ -128,10 +145,9 @@ export async function updateRecord(
   const before = await changeRecordOnce(tx, record, async (local) => {
     const writer = await writerFor(tx, id, collection)
     const readable = given.onUnreadable === 'replace' ? await withoutUnreadable(collection, local) : local
-    const changeInput = async (input: unknown) => returned(await change(input as never, undefined as never))
     const { json, stored } = isMergeable(merge)
       ? await changeMergeable(collection, merge, { local: readable, writer }, change)
-      : { json: await changeKeepingUnknown(replica.options, collection, readable, changeInput) }
+      : { json: await changePlain(replica, write, readable, change) }
     checkRecordSize(replica.options, record, json, stored)
     planned = await plan(replica, tx, collection, {
       local,
@@ -150,6 +166,21 @@ export async function updateRecord(
  */
 async function writerFor(tx: Transaction, member: ReplicaId, { merge }: Collection): Promise<ReplicaId> {
   return merge === 'last-writer-wins' ? member : nameWriter(tx, member)
+}
+
+async function changePlain(
+  { options }: ReplicaWriter,
+  { collection, given }: Write,
+  local: RecordState,
+  change: ChangeValue,
+): Promise<unknown> {
+  const { json, lost } = await changeKeepingUnknown(collection, local, async (input) =>
+    returned(await change(input as never, undefined as never)),
+  )
+  if (given.onUnknownFields === 'drop') return json
+  const whole = await keepUnknownFields('replica.update', collection, local, json)
+  warnUnlessKept(options, collection, lost, whole)
+  return whole
 }
 
 async function changeMergeable<S>(
@@ -259,7 +290,7 @@ async function checkWriterContext(
   replica: ReplicaId,
 ): Promise<ClientContext> {
   if (given.context === undefined) {
-    if (collection.merge === 'multi-value' && !isTombstone(local))
+    if (collection.merge !== 'last-writer-wins' && !isTombstone(local))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name, withoutContext: true })
     return { past: local.context }
   }

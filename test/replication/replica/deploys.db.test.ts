@@ -1,9 +1,11 @@
 /** The office has deployed new code, and the shop still runs last week's. */
-import { type CollectionOptions, handlePeerRequest } from 'holdfast/replica'
+import { type CollectionOptions, createReplica, handlePeerRequest } from 'holdfast/replica'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { openMember } from './http-member.ts'
 
 const members = ['office', 'shop']
@@ -77,7 +79,26 @@ it.for<[string, (guest: Foreign) => unknown, object]>([
     { ordered: [{ name: 'pie' }, soup, tea] },
   ],
   ['overwrites an unknown field', (guest) => ({ ...guest, allergy: 'undeclared' }), {}],
-  ['builds a new object', (guest) => ({ ...guest, home: { city: 'Graz' } }), { home: { city: 'Graz' } }],
+  [
+    'builds a new object',
+    (guest) => ({ ...guest, home: { city: 'Graz' } }),
+    { home: { city: 'Graz', floor: 2 } },
+  ],
+  [
+    'rebuilds the items',
+    (guest) => ({ ...guest, ordered: guest.ordered.map(({ name }: Foreign) => ({ name })) }),
+    {},
+  ],
+  [
+    'removes one item and changes another',
+    (guest) => ({ ...guest, ordered: [{ ...guest.ordered[1], name: 'chai' }] }),
+    { ordered: [{ ...tea, name: 'chai' }] },
+  ],
+  [
+    'overwrites an unknown field of an item',
+    (guest) => ({ ...guest, ordered: [{ ...guest.ordered[0], note: 'cold' }] }),
+    { ordered: [soup] },
+  ],
 ])(
   'fields that the schema does not declare stay with their object if the update callback %s',
   async ([, change, changed]) => {
@@ -123,37 +144,81 @@ it('keeps unknown fields by position if the schema changes all values of a list,
   expect(shop.warnings).toEqual([])
 })
 
-it('warns instead of guessing if the schema both changes all values of a list and sorts it', async () => {
+it('throws instead of guessing if the schema both changes all values of a list and sorts it', async () => {
   const ordered = Initials.transform((dishes) => dishes.toSorted((a, b) => b.name.localeCompare(a.name)))
+  const { update } = await openBoth(Guest.extend({ ordered }))
+  await expect(update(visit)).rejects.toThrow('cannot keep the fields "note"')
+})
+
+it('warns if the schema filters out an item with unknown fields', async () => {
+  const ordered = z.array(Dish).transform((dishes) => dishes.filter(({ name }) => name !== 'tea'))
   const { shop, update } = await openBoth(Guest.extend({ ordered }))
-  expect(await update(visit)).toEqual({ ...ada, visits: 1, ordered: [{ name: 't' }, { name: 's' }] })
+  await update(visit)
   expect(shop.warnings).toEqual([expect.stringContaining('"fields":["note"]')])
 })
 
-it('warns if an update overwrites an unknown field of a list item', async () => {
-  const { shop, update } = await openBoth()
-  const updated = await update((guest) => ({ ...guest, ordered: [{ ...guest.ordered[0], note: 'cold' }] }))
-  expect(updated).toEqual({ ...ada, ordered: [{ name: 'soup' }] })
-  expect(shop.warnings).toEqual([expect.stringContaining('"fields":["note"]')])
-})
+const pie = { name: 'pie' }
 
-it('warns once per collection if a put loses unknown fields', async () => {
-  const { shop } = await openBoth()
-  await shop.put('guest', 'new', ada)
-  await shop.put('guest', 'new', ada)
+it.for<[string, (guest: Foreign) => unknown, object]>([
+  ['changes a field', (guest) => ({ ...visit(guest), password: 'undeclared' }), { visits: 1 }],
+  [
+    'adds an item',
+    (guest) => ({ ...guest, ordered: [pie, ...guest.ordered] }),
+    { ordered: [pie, soup, tea] },
+  ],
+  ['removes an item', (guest) => ({ ...guest, ordered: guest.ordered.slice(1) }), { ordered: [tea] }],
+])('a put keeps unknown fields if it %s', async ([, change, changed]) => {
+  const { office, shop } = await openBoth()
+  const { value, context } = await shop.replica.get('guest', 'ada')
+  await shop.replica.put(shop.hf, 'guest', 'ada', change(value) as never, { context })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual({ ...ada, ...changed })
   expect(shop.warnings).toEqual([])
-  for (const key of ['ada', 'bob']) await shop.put('guest', key, (await shop.replica.get('guest', key)).value)
-  expect(shop.warnings).toEqual([expect.stringMatching(/"guest".*"fields":\["allergy","floor","note"\]/)])
-  expect(shop.warnings[0]).not.toContain('nuts')
 })
 
-it('warns if an update over merged siblings loses unknown fields', async () => {
+it('a put removes a declared field, together with the unknown fields inside it', async () => {
+  const { office, shop } = await openBoth(Guest.partial())
+  await shop.put('guest', 'ada', { visits: 1 })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual({ visits: 1, allergy: ['nuts'] })
+})
+
+it.for(['put', 'update'])('%s only drops the unknown fields of a changed item on request', async (method) => {
+  const { office, shop } = await openBoth()
+  const value: Foreign = { visits: 1, home: { city: 'Graz' }, ordered: [pie], served: [] }
+  const write = (options?: { onUnknownFields: 'drop' }) =>
+    method === 'put'
+      ? shop.replica.put(shop.hf, 'guest', 'ada', value as never, options)
+      : shop.replica.update(shop.hf, 'guest', 'ada', () => value as never, options)
+  await expect(write()).rejects.toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual(ada)
+  await write({ onUnknownFields: 'drop' })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual(value)
+})
+
+it('an update over merged siblings keeps unknown fields, and throws if they disagree', async () => {
   const { office, shop, update } = await openBoth(Guest, ([first]) => ({ ...first?.value, visits: 7 }))
   await office.replica.update(office.hf, 'guest', 'ada', visit)
   await update(visit)
-  expect(shop.warnings).toEqual([])
+  expect(await update(visit)).toEqual({ ...ada, visits: 8 })
+  await office.replica.update(office.hf, 'guest', 'ada', (guest: Foreign) => ({
+    ...guest,
+    allergy: ['milk'],
+  }))
   await update(visit)
-  expect(shop.warnings).toEqual([expect.stringContaining('allergy')])
+  await expect(update(visit)).rejects.toThrow('cannot keep the fields "allergy"')
+  expect(shop.warnings).toEqual([])
+})
+
+it('a write without a context cannot bypass a merge function', async () => {
+  const { shop } = await openBoth(Guest, ([first]) => first?.value)
+  const refused = { code: 'REPLICA_STALE_CONTEXT' }
+  await expect(shop.put('guest', 'ada', visit(ada))).rejects.toMatchObject(refused)
+  await expect(shop.replica.delete(shop.hf, 'guest' as never, 'ada')).rejects.toMatchObject(refused)
+  await shop.put('guest', 'new', ada)
+  expect((await shop.replica.list('guest')).records).toMatchObject(Array(3).fill({ value: { visits: 0 } }))
 })
 
 it('keeps the unknown fields of the last writer, if the siblings differ only in them', async () => {
@@ -164,14 +229,34 @@ it('keeps the unknown fields of the last writer, if the siblings differ only in 
   expect(shop.warnings).toEqual([])
 })
 
-it('warns that the records of an undeclared collection get no change events', async () => {
-  const newest = { merge: 'last-writer-wins' } as const
-  const office = await openMember('sqlite', { id: 'office', members, collections: { refund: newest } })
-  const shop = await openMember('sqlite', { id: 'shop', members, collections: { order: newest } })
-  await office.put('refund', 'first', 500)
-  await shop.pull(office)
-  expect(shop.warnings).toEqual([expect.stringMatching(/no change events.*replica\.list.*"refund"/)])
-})
+it.for(inThisRun(storeKinds))(
+  'publishes the records that arrived on %s before their collection was declared',
+  async (kind) => {
+    const newest = { merge: 'last-writer-wins' } as const
+    const office = await openMember('sqlite', { id: 'office', members, collections: { refund: newest } })
+    const shop = await openMember(kind, { id: 'shop', members, collections: { order: newest } })
+    const keys = Array.from({ length: 120 }, (_, n) => `refund-${n}`)
+    await office.hf.transaction((tx) =>
+      Promise.all(keys.map((key) => office.replica.put(tx, 'refund', key, 500))),
+    )
+    await shop.pull(office)
+
+    const deployed = createReplica(shop.hf, {
+      id: 'shop',
+      members,
+      collections: { refund: { ...newest, changes: true } },
+    })
+    const booked: string[] = []
+    const books = deployed
+      .changes('refund')
+      .consumer('books', { changed: (_tx, { key }) => void booked.push(key) })
+    const worker = shop.hf.worker([deployed.replication({ peers: { office: office.link } }), books])
+    await worker.start()
+    await until(() => booked.length >= keys.length)
+    await worker.stop()
+    expect(booked.toSorted()).toEqual(keys.toSorted())
+  },
+)
 
 it('logs why it responds to a peer with status 503', async () => {
   const { office, shop } = await openBoth()

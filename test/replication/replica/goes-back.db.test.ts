@@ -32,7 +32,7 @@ describe.each(inThisRun(storeKinds))('a replica after %s is restored from a back
     await using paris = await openSite('paris')
     const write = async (value: string) => {
       await berlin.store.transaction((tx) => berlin.replica.update(tx, 'cart', 'updated', () => [value]))
-      await berlin.store.transaction((tx) => berlin.replica.put(tx, 'note', 'k', value))
+      await berlin.store.transaction((tx) => berlin.replica.update(tx, 'note', 'k', () => value))
       await put(berlin, 'put', value)
     }
     await write('replaced')

@@ -1,11 +1,13 @@
 /**
  * A member with newer code can store fields that this member's schema strips. `update` passes these *unknown fields*
- * to the application's function, and stores those that the function returns.
+ * to the application's function, and stores those that the function returns. `keepUnknownFields` then adds those
+ * that a write has left out.
  *
  * A returned field is recognized by its name and value, not by its path, because its object may have moved to another
  * position, list or key. Any other undeclared field comes from the caller, and is stripped as usual.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import { canonicalJson } from '../../../core/validation/json.ts'
 import { findOrderedLists } from '../../../core/validation/list-order.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
@@ -14,18 +16,18 @@ import { latest, versionsOf } from '../policy.ts'
 import type { RecordState } from '../record-state.ts'
 import type { ResolvedReplica } from '../replica-options.ts'
 import { encodeValue, readInput } from '../values.ts'
+import { carryOver, fieldsIn } from './carry-over.ts'
 import { type Field, fillMissing, missingIn } from './missing-fields.ts'
 
-/** Calls `change` with the record's value, and returns the JSON to store. */
+/** Calls `change` with the record's value, and returns the JSON to store, and the fields that `change` could not see. */
 export async function changeKeepingUnknown(
-  options: ResolvedReplica,
   collection: Collection,
   state: RecordState,
   change: (input: unknown) => Promise<unknown>,
-): Promise<unknown> {
+): Promise<{ json: unknown; lost: readonly Field[] }> {
   const encode = (value: unknown) => encodeValue(collection, value, Number.POSITIVE_INFINITY)
-  const { input, source, siblings } = await readInput(collection, state)
-  if (collection.schema === undefined) return encode(await change(input))
+  const { input, source } = await readInput(collection, state)
+  if (collection.schema === undefined) return { json: await encode(await change(input)), lost: [] }
 
   const unknown = await strippedFields(collection, source)
   const identities = new Set(unknown.map(identityOf))
@@ -50,52 +52,67 @@ export async function changeKeepingUnknown(
   if (input !== source) lost.push(...unknown.filter((field) => !restored.has(identityOf(field))))
 
   const changed = await change(whole)
-  const overwritten = new Set<string>()
   const json = fillMissing(await encode(changed), JSON.parse(JSON.stringify(changed)), (field) => {
     if (!names.has(field.name)) return undefined
     if (identities.has(identityOf(field))) return field.value
-    overwritten.add(field.name)
     return field.path === undefined ? undefined : byPath.get(field.path)
   })
 
-  lost.push(...unknown.filter(({ name }) => overwritten.has(name)))
-  for (const sibling of siblings) lost.push(...(await strippedFields(collection, sibling)))
-  warnUnlessKept(options, collection, lost, json)
-  return json
+  return { json, lost }
 }
 
 /**
- * Warns if a `put` has overwritten fields that this member's schema does not declare. `json` is the written
- * value, and `before` and `after` are the record's states around the write.
+ * Returns `json` with the unknown fields of the versions that it replaces.
+ * @throws CONFIG_INVALID if it is unclear where such a field belongs, or which of its values is right
  */
-export async function warnOfReplacedFields(
-  options: ResolvedReplica,
+export async function keepUnknownFields(
+  subject: string,
   collection: Collection,
-  { before, after, json }: { before: RecordState; after: RecordState; json: unknown },
-): Promise<void> {
+  replaced: RecordState,
+  json: unknown,
+): Promise<unknown> {
   const { schema, merge } = collection
-  if (schema === undefined || warned.has(collection)) return
-  const alive = before.alive.filter(
-    (dot) => !after.alive.some(({ replica, count }) => replica === dot.replica && count === dot.count),
+  if (schema === undefined) return json
+  const versions = versionsOf(replaced, merge)
+  const placed = new Set((await strippedFields(collection, json)).map(identityOf))
+  const isPlaced = (field: Field) => placed.has(identityOf(field))
+  const [carried, undecided]: [Field[][], Field[][]] = [[], []]
+  let result = json
+  for (const version of merge === 'last-writer-wins' ? [latest(versions)] : versions) {
+    const stored = version?.value
+    const known = await withoutUnknown(collection, stored)
+    if (missingIn(known, stored).length === 0) continue
+    const step = carryOver(result, { stored, known, isPlaced })
+    result = step.json
+    carried.push(step.carried)
+    undecided.push(step.undecided)
+  }
+  if (carried.flat().length > 0) {
+    // If the value has become another variant of a union, that variant may reject a field, or give it a meaning.
+    const stillUnknown = new Set((await strippedFields(collection, result)).map(identityOf))
+    undecided.push(carried.flat().filter((field) => !stillUnknown.has(identityOf(field))))
+  }
+  const names = [...new Set(undecided.flat().map(({ name }) => `"${name}"`))].sort()
+  checkArguments(
+    subject,
+    names.length === 0 ||
+      `this write cannot keep the fields ${names.join(', ')}, which the schema of "${collection.name}" does not declare; ` +
+        "spread the old items in update(), deploy the schema that has them, or pass { onUnknownFields: 'drop' }",
   )
-  const replaced =
-    merge === 'last-writer-wins'
-      ? [latest(versionsOf(before, merge))]
-      : versionsOf({ ...before, alive }, merge)
-  const fields = await Promise.all(replaced.map((version) => strippedFields(collection, version?.value)))
-  warnUnlessKept(options, collection, fields.flat(), json)
+  return result
 }
 
 const warned = new WeakSet<Collection>()
 
-function warnUnlessKept(
+/** Only a schema that renames fields or filters a list leads here. That may be intended, so the write goes ahead. */
+export function warnUnlessKept(
   { log }: ResolvedReplica,
   collection: Collection,
   fields: readonly Field[],
   json: unknown,
 ): void {
   if (fields.length === 0 || warned.has(collection)) return
-  const kept = new Set(identitiesIn(json))
+  const kept = new Set(fieldsIn(json).map(identityOf))
   const lost = new Set(fields.filter((field) => !kept.has(identityOf(field))).map(({ name }) => name))
   if (lost.size === 0) return
   warned.add(collection)
@@ -108,12 +125,16 @@ function warnUnlessKept(
 
 /** Returns the fields of a stored value that a write of this member would strip. */
 async function strippedFields(collection: Collection, stored: unknown): Promise<Field[]> {
+  return missingIn(await withoutUnknown(collection, stored), stored)
+}
+
+async function withoutUnknown(collection: Collection, stored: unknown): Promise<unknown> {
   const { name, schema } = collection
-  if (schema === undefined || stored === undefined) return []
+  if (schema === undefined || stored === undefined) return stored
   const parse = () => checkSchema(name, schema, structuredClone(stored))
   try {
     const output = await parse()
-    if (missingIn(output, stored).length === 0) return []
+    if (missingIn(output, stored).length === 0) return stored
     // `encodeValue` strips fields only if doing so leaves the schema's output unchanged. A generated default,
     // such as a random id, would make every output differ, so fill in such defaults first.
     const isStable = isDeepStrictEqual(output, await parse())
@@ -123,20 +144,12 @@ async function strippedFields(collection: Collection, stored: unknown): Promise<
           ordered: await findOrderedLists(schema, stored),
           otherwise: 'likely',
         })
-    return missingIn(await encodeValue(collection, input, Number.POSITIVE_INFINITY), stored)
+    return await encodeValue(collection, input, Number.POSITIVE_INFINITY)
   } catch {
-    return [] // `put` may replace a value that this member cannot read
+    return stored // `put` may replace a value that this member cannot read
   }
 }
 
 function identityOf({ name, value }: Omit<Field, 'path'>): string {
   return canonicalJson([name, value])
-}
-
-function identitiesIn(json: unknown): string[] {
-  if (typeof json !== 'object' || json === null) return []
-  return Object.entries(json).flatMap(([name, value]) => [
-    identityOf({ name, value }),
-    ...identitiesIn(value),
-  ])
 }
