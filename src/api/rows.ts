@@ -3,6 +3,7 @@
  * database, not as in an ORM.
  */
 
+import { checkDates } from '../concurrency/optimistic/ambiguous-dates.ts'
 import {
   type MergeOptions,
   mergeVersioned as mergeIn,
@@ -23,6 +24,7 @@ import { checkArguments } from '../core/validation/arguments.ts'
 import { checkAlone, type HasStore, isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import { engineOf } from '../store/orm/engine-of.ts'
 import type { RowOf, RowOptions, RowSchema } from '../store/row-schema.ts'
+import { Sql } from '../store/sql/sql.ts'
 import type { LockRowsOptions, Store, Transaction, TransactionOptions, Where } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
 import { reportToAttempt } from '../work/attempts/application-function.ts'
@@ -45,6 +47,7 @@ const OWN_TABLES = { mayLackTables: true }
  *
  * @throws ROW_LOCKED with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
  * @throws PAYLOAD_INVALID if a row does not fit `schema`
+ * @throws CONFIG_INVALID for a Date that `updateVersioned` would reject too, because it could select the wrong row
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks
  * @example
  * ```ts
@@ -64,7 +67,13 @@ export function lockRows<Tx, Schema extends RowSchema = undefined>(
   where: Where,
   options?: LockRowsOptions<Schema>,
 ): Promise<RowOf<Schema>[]> {
-  return inTransactionOf('lockRows', hf, tx, (open) => open.lockRows(table, where, options), OWN_TABLES)
+  const values = where instanceof Sql ? [] : Object.entries(where ?? {})
+  function lock(open: Transaction) {
+    const checked = runSteps(checkDates('lockRows', open, { table }, values))
+    const run = () => open.lockRows(table, where, options)
+    return checked instanceof Promise ? checked.then(run) : run()
+  }
+  return inTransactionOf('lockRows', hf, tx, lock, OWN_TABLES)
 }
 
 type ReadArguments<Schema extends RowSchema> = [

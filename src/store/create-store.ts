@@ -11,6 +11,7 @@ import { autocommit } from './transaction/autocommit.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
 import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
+import { urgentIfNested } from './transaction/second-connection.ts'
 
 export interface StoreOptions {
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
@@ -50,12 +51,13 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
     },
     tableName: (name) => TABLE_PREFIX + name,
 
-    transaction: (work, given = {}) => runTransaction(context, work, given),
+    transaction: (work, given = {}) => runTransaction(context, work, urgentIfNested(given)),
 
     read: (statement, values) =>
-      runTransaction(context, (tx) => tx.query(statement, values), { readOnly: true }, true),
+      runTransaction(context, (tx) => tx.query(statement, values), urgentIfNested({ readOnly: true }), true),
 
-    autocommit: (statement, given = {}) => autocommit(context, (tx) => tx.query(statement), given),
+    autocommit: (statement, given = {}) =>
+      autocommit(context, (tx) => tx.query(statement), urgentIfNested(given)),
     autocommitExecute: (statement, given = {}) => autocommit(context, (tx) => tx.execute(statement), given),
 
     query: (statement, values) => store.transaction((tx) => tx.query(statement, values)),

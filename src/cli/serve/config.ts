@@ -12,6 +12,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { retryOption } from '../../core/validation/retry-option.ts'
+import { isLoopback } from '../../integrations/thrift-server/options.ts'
 import { THRIFT_QUERY } from '../../participant/thrift/target.ts'
 import { acceptedTokens, token } from '../../primitives/thrift/secret-options.ts'
 import { usageError } from '../cli-error.ts'
@@ -41,6 +42,8 @@ const Service = v.object({
     'http(s)://HOST/PATH or thrift(s)://HOST:PORT, the latter optionally with ?transport=framed&service=NAME',
   ),
   token: v.optional(token(16)),
+  /** Lets `token` travel without TLS to a host other than loopback. */
+  allowPlaintext: v.optional(flag, false),
   /** For thrifts://, the authorities to trust and the client's certificate. */
   tls: v.optional(
     v.object({ caFile: v.optional(file), certFile: v.optional(file), keyFile: v.optional(file) }),
@@ -125,6 +128,15 @@ export function readServeConfig(
       subject,
       URL.canParse(service.url) || 'url is not a valid URL',
       service.tls === undefined || service.url.startsWith('thrifts:') || 'tls needs a thrifts:// url',
+    )
+    const { protocol, hostname } = new URL(service.url)
+    checkArguments(
+      subject,
+      service.token === undefined ||
+        protocol.endsWith('s:') ||
+        isLoopback(hostname.toLowerCase().replace(/^\[|\]$/g, '')) ||
+        service.allowPlaintext ||
+        'the token would cross the network in plain text; use https:// or thrifts://, or set allowPlaintext',
     )
     return { ...service, name, topics: [...new Set(service.topics)] }
   })

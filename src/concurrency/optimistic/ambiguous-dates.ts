@@ -11,12 +11,13 @@ import { tableOid, typeRow, type VersionColumn } from './column.ts'
  * local time. The Date may have come from either of them, so any conversion would shift it for some callers.
  */
 export function* checkDates(
+  subject: string,
   tx: Transaction,
-  at: VersionColumn,
+  at: Pick<VersionColumn, 'table'>,
   values: readonly [string, unknown][],
 ): Steps<void> {
   const { library } = engineOf(tx.store)
-  if (!library?.ambiguousDateTypes.length) return
+  if (tx.store.dialect.name !== 'postgres' || !library?.ambiguousDateTypes.length) return
   const names = values.filter(([, value]) => hasDate(value)).map(([name]) => name)
   if (names.length === 0 || isUtcAllYear(tx.store.clock.now())) return
   // Follows domains to their base type, and arrays to the type of their elements.
@@ -33,7 +34,7 @@ export function* checkDates(
       select name::text from chain where id = any(${`{${library.ambiguousDateTypes}}`}::text::regtype[])`,
   )
   checkArguments(
-    'updateVersioned',
+    subject,
     ...columns.map(
       ({ name }) =>
         !names.includes(name) ||

@@ -105,15 +105,15 @@ export function versionText(
   return sql`case when pg_typeof(coalesce(${name}, null))::oid = any(${types}::oid[]) then ${name}::text end`
 }
 
-export function tableOf({ table }: VersionColumn): Sql {
+export function tableOf({ table }: Pick<VersionColumn, 'table'>): Sql {
   return sql.ident(...table.split('.'))
 }
 
-export function quotedTable({ store }: Pick<Transaction, 'store'>, at: VersionColumn): string {
+export function quotedTable({ store }: Pick<Transaction, 'store'>, at: Pick<VersionColumn, 'table'>): string {
   return compileSql(tableOf(at), store.dialect).text
 }
 
-function oidOf(tx: Pick<Transaction, 'store'>, at: VersionColumn): Sql {
+function oidOf(tx: Pick<Transaction, 'store'>, at: Pick<VersionColumn, 'table'>): Sql {
   return sql`${quotedTable(tx, at)}::text::regclass::oid`
 }
 
@@ -129,7 +129,7 @@ export function selectIfPlain(tx: Pick<Transaction, 'store'>, at: VersionColumn)
 }
 
 /** Hides the table's oid from the planner, which would otherwise plan a catalog query again at each execution. */
-export function tableOid(tx: Pick<Transaction, 'store'>, at: VersionColumn): Sql {
+export function tableOid(tx: Pick<Transaction, 'store'>, at: Pick<VersionColumn, 'table'>): Sql {
   return evaluatedOnce(oidOf(tx, at))
 }
 

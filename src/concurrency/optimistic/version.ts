@@ -113,7 +113,7 @@ export function* updateRow(
   checkRow('updateVersioned', table, key)
   const at = { table, ...resolveOptions('updateVersioned', Options, options) }
   checkUpdate(at, key, expected, changes)
-  yield* checkDates(tx, at, [...Object.entries(key), ...Object.entries(changes)])
+  yield* checkDates('updateVersioned', tx, at, [...Object.entries(key), ...Object.entries(changes)])
 
   const update = { at, key, changes, isOnCitus: yield* hasCitus(tx) }
   return yield* write(tx, update, expected, yield* bind(tx, update))

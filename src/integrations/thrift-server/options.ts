@@ -83,7 +83,7 @@ export function resolveSettings(given: ServeThriftOptions, defaultLog: Log): Set
   const resolved = resolveOptions('serveThrift', Options, given)
   const settings = { ...resolved, log: resolved.log ?? defaultLog }
   const { host, token, tls, allowPlaintext } = settings
-  if (host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))) return settings
+  if (isLoopback(host)) return settings
   checkArguments(
     'serveThrift',
     token !== UNAUTHENTICATED || 'a host other than loopback needs a token',
@@ -92,4 +92,8 @@ export function resolveSettings(given: ServeThriftOptions, defaultLog: Log): Set
       'a host other than loopback needs TLS, unless plaintext is allowed',
   )
   return settings
+}
+
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))
 }

@@ -141,10 +141,9 @@ export async function isIdentified(on: Store | Transaction, { id, set }: Members
  */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
-  const rows = await on.query<{ replica: string; count_floor: unknown }>(
-    sql`select replica, count_floor from ${store.table('replica_member')} where count_floor > 0`,
-  )
-  return new Map(rows.map((row) => [row.replica, Number(row.count_floor)]))
+  const statement = sql`select replica, count_floor from ${store.table('replica_member')} where count_floor > 0`
+  const rows = await ('store' in on ? on.query(statement) : on.read(statement))
+  return new Map(rows.map((row) => [String(row.replica), Number(row.count_floor)]))
 }
 
 /**

@@ -6,6 +6,7 @@ import type { Engine } from '../engine/engine.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
+import { enclosingScopes } from './enclosing-scope.ts'
 
 export const BRIEF_WAIT_MS = 500
 
@@ -22,6 +23,12 @@ export function mayJoin(
   { application, isSupervised }: Pick<TransactionOptions, 'application' | 'isSupervised'>,
 ): boolean {
   return library?.opener === 'option' && application === true && !isSupervised
+}
+
+/** Makes one of Holdfast's reads urgent if its caller has an open transaction, on any store, because stores can share a pool. */
+export function urgentIfNested(options: TransactionOptions): TransactionOptions {
+  const isNested = options.readOnly && !options.application && enclosingScopes().length > 0
+  return isNested ? { ...options, urgent: true } : options
 }
 
 /** Waits briefly for something that needs another connection. Returns false if it is still running. */

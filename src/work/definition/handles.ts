@@ -31,13 +31,14 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
   }): Promise<Output>
   /**
    * Returns the current state, without waiting for the job. Lists and the command line show the same state.
+   * With `tx`, it reads in that transaction, and so sees its writes.
    * @throws WORK_NOT_FOUND if the job does not exist
    * @example
    * ```ts
    * const isSent = (await sendReceipt.get(`receipt-${order.id}`).state()) === 'completed'
    * ```
    */
-  state(): Promise<WorkState>
+  state(tx?: Tx | HasStore): Promise<WorkState>
   /**
    * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun,
    * the call returns true, but the job still ends as `failed`.
@@ -83,13 +84,14 @@ export interface SagaHandle<
   }): Promise<Output>
   /**
    * Returns the current state, without waiting for the saga. Lists and the command line show the same state.
+   * With `tx`, it reads in that transaction, and so sees its writes.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
    * const isStuck = (await checkout.get(`checkout-${order.id}`).state()) === 'stuck'
    * ```
    */
-  state(): Promise<WorkState>
+  state(tx?: Tx | HasStore): Promise<WorkState>
   /**
    * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point of
    * no return: it has begun its pivot or a confirmation. If it returns true, the saga neither begins its pivot nor

@@ -4,6 +4,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { abortSignal, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
@@ -83,13 +84,19 @@ export function workHandle<Output>(
         kind,
       )
     },
-    async state() {
-      const [row] = await store.read<{ state: WorkState }>(sql`
+    state(tx?: AnyTransaction) {
+      const select = sql`
         select ${currentState(store)} as state
         from ${store.table('work')} as s
-        where ${isItem(id, of?.name)}`)
-      if (row === undefined) throw new HoldfastError('WORK_NOT_FOUND', missing)
-      return row.state
+        where ${isItem(id, of?.name)}`
+      async function stateOf(rows: Promise<{ state: WorkState }[]>): Promise<WorkState> {
+        const [row] = await rows
+        if (row === undefined) throw new HoldfastError('WORK_NOT_FOUND', missing)
+        return row.state
+      }
+      if (tx === undefined || (isHoldfast(tx) && tx[INTERNALS].store === store))
+        return stateOf(store.read(select))
+      return callIn(tx, { subject: `${kind}.state`, store }, (open) => stateOf(open.query(select)))
     },
     cancel(...given) {
       const [on, unexpected] = splitTx(store, given)

@@ -5,6 +5,7 @@ import { after } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
 import { IS_IN_FLIGHT } from '../rows/conditions.ts'
 import type { WorkEnd, WorkRow } from '../rows/rows.ts'
 import { isInFlight } from '../rows/states.ts'
@@ -36,6 +37,8 @@ interface Expected {
 interface Caller extends Expected {
   /** The item's incarnation, once a start or a poll has seen it. */
   incarnation: number | undefined
+  /** True if the caller has an open transaction, so that the poll must not wait for the pool. */
+  readonly holdsConnection: boolean
   resolve(end: WorkEnd): void
   reject(error: unknown): void
 }
@@ -123,6 +126,7 @@ class ResultPoll {
       const caller: Caller = {
         ...expected,
         incarnation: expected.startedIncarnation,
+        holdsConnection: enclosingScopes().length > 0,
         resolve: leaving(resolve),
         reject: leaving(reject),
       }
@@ -167,10 +171,15 @@ class ResultPoll {
     const store = this.#store
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
-      const rows = await store.read<WorkEnd & { id: string; name: string; incarnation: unknown }>(sql`
+      const select = sql`
         select id, name, incarnation, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
         from ${store.table('work')}
-        where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`)
+        where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`
+      const urgent = asked.some(({ caller }) => caller.holdsConnection)
+      const rows = await store.autocommit<WorkEnd & { id: string; name: string; incarnation: unknown }>(
+        select,
+        { readOnly: true, urgent },
+      )
       this.#outageStartMs = undefined
       const found = new Map(rows.map((row) => [row.id, row]))
       for (const { id, caller } of asked) {
