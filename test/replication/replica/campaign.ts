@@ -159,8 +159,9 @@ class Campaign {
   ) {
     const { policy, key, id, deletes, amount, context } = op
     return store.transaction(async (tx) => {
-      const options =
-        policy === 'cart' ? { context: context ?? (await replica.get(tx, policy, key)).context } : {}
+      const current = async () => (await replica.get(tx, policy, key)).context
+      const seen = policy === 'cart' ? (context ?? (await current())) : undefined
+      const options = { context: policy === 'note' ? await current() : seen }
       if (deletes && policy !== 'stock') return replica.delete(tx, policy, key, options)
       switch (policy) {
         case 'customer':

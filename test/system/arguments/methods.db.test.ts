@@ -216,6 +216,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       next: NOTHING,
       tryNext: NOTHING,
+      ready: NOTHING,
       fill: [must(new BigUint64Array(1))],
       decode: [must(1n)],
       encode: [must({ instance: 0, sequence: 0n })],
