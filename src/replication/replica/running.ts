@@ -18,8 +18,8 @@ import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { announceEarlyRecords } from './early-records.ts'
 import { exchange, type PullReport } from './exchange.ts'
+import { announceEarlyRecords } from './late-arrivals/early-records.ts'
 import {
   deleteFutureInstants,
   forgetCompleteMembers,

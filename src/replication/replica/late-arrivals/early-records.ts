@@ -2,13 +2,13 @@
  * A member with newer code can send records of a collection that this process has not declared. They are stored and
  * marked, so that their events and conflicts follow when a process declares the collection.
  */
-import { replanned } from '../../store/sql/planner.ts'
-import { sql } from '../../store/sql/sql.ts'
-import type { Store, Transaction } from '../../store/store.ts'
-import { afterChange, type ChangeSettings } from './after-change.ts'
-import { settle } from './policy.ts'
-import { type KeyedRow, parseRow, setEarly } from './record-rows.ts'
-import { recordState } from './record-state.ts'
+import { replanned } from '../../../store/sql/planner.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+import { afterChange, type ChangeSettings } from '../after-change.ts'
+import { settle } from '../policy.ts'
+import { type KeyedRow, parseRow, setEarly } from '../record-rows.ts'
+import { recordState } from '../record-state.ts'
 
 const BATCH_RECORDS = 100
 

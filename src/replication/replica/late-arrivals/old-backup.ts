@@ -10,12 +10,12 @@
  * If we no longer know such a version, it was deleted. We merge the record's vector without it, which deletes it at
  * the peer too, but leaves any concurrent write alone. Times travel as ages, as in progress.ts.
  */
-import type { Store } from '../../store/store.ts'
-import type { Dot, ReplicaId } from '../crdt/index.ts'
-import { readFloors, readPeers } from './members.ts'
-import type { SentState } from './peer-link.ts'
-import { PRUNE_MARGIN_MS } from './prune.ts'
-import { floorOf, memberOf } from './writer-name.ts'
+import type { Store } from '../../../store/store.ts'
+import type { Dot, ReplicaId } from '../../crdt/index.ts'
+import { readFloors, readPeers } from '../members.ts'
+import type { SentState } from '../peer-link.ts'
+import { PRUNE_MARGIN_MS } from '../prune.ts'
+import { floorOf, memberOf } from '../writer-name.ts'
 
 /** Covers slow transactions and requests. A tombstone is kept for twice as long. */
 export const AGE_MARGIN_MS = PRUNE_MARGIN_MS / 2
