@@ -23,7 +23,7 @@ import { checkFencesOrAbort, type FencedLock, type FenceOptions } from '../primi
 import type { OpenListenClient } from '../store/listener.ts'
 import type { Holdfast } from './holdfast.ts'
 import { stepsOf } from './in-transaction.ts'
-import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import { type AnyHoldfast, homeOf, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 
 export interface CreateLocksOptions {
   /**
@@ -90,7 +90,7 @@ export function createLocks(first: AnyHoldfast | CreateLocksOptions, options?: C
   }
   const internals = internalsOf('createLocks', hf)
   internals.requireBackground('createLocks')
-  const { store } = internals.home ?? internals
+  const { store } = homeOf(internals)
   if (listen !== undefined && store.dialect.notify === undefined) {
     const reason = `the listen option of createLocks needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`
     throw new HoldfastError('UNSUPPORTED', { reason })

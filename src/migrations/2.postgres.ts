@@ -51,6 +51,15 @@ begin
   return claimed;
 end $holdfast$`,
 
+  /** The secret key of a counter's ids, in the row of instance 0. Null if an earlier release has created the counter. */
+  `alter table @schema@."holdfast_id_counter" add column if not exists permutation_key text`,
+
+  /** 1 if the record has changed while its collection was not declared. See replication/replica/late-arrivals/early-records.ts. */
+  `alter table @schema@."holdfast_replica_record" add column if not exists is_early integer`,
+  `create index concurrently if not exists "holdfast_replica_record_early"
+  on @schema@."holdfast_replica_record" (collection)
+  where is_early = 1`,
+
   /** An erasure finds a person's schedules by their key. */
   `create index concurrently if not exists "holdfast_work_schedule_key"
   on @schema@."holdfast_work_schedule" (work_key)

@@ -690,10 +690,10 @@ const replicaErrors = {
     outcome: 'not-applied',
     message: (d: { readonly collection: string; readonly withoutContext?: true }) =>
       d.withoutContext
-        ? `the record of "${d.collection}" exists, and a multi-value write replaces only what it has read; pass the context of get(), or use update()`
+        ? `the record of "${d.collection}" exists, and a write replaces only what it has read; pass the context of get(), or use update()`
         : `the record of "${d.collection}" was changed or deleted since it was read; read it again`,
     cause:
-      'The record was changed or deleted after the writer read it, or a `multi-value` write without a context has found an existing record, which ' +
+      'The record was changed or deleted after the writer read it, or a write without a context has found an existing record under `multi-value` or a merge function, which ' +
       'another request may just have created. The HTTP status is 412.',
     remedy: 'Read the record again, and write with the new context.',
   },

@@ -24,6 +24,23 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
       '$1.catch(() => $2)',
     ),
   'Rewrite cron expressions from AWS': (text) => text.replaceAll(/('(?:[\w*,/-]+ ){4})\? \*'/g, "$1*'"),
+  'Name the public keys of ids': (text) =>
+    text
+      .replace(/\b(feistel|multiplicative)\(\)/g, "$1('public')")
+      .replace(/(Counter\([^)]*\), \{ instance: \d+) \}/g, "$1, permutation: multiplicative('public') }"),
+  'Wait for the stored key before you decode ids': (text) =>
+    text.replace(/^const ids = createIdGenerator\(hf\)$/gm, '$&\nawait ids.ready()'),
+  "Pass a context to a replica's write under a merge function": (text) =>
+    text.replaceAll("'offer', key, offer)", "'offer', key, offer, { context })"),
+  "Drop a replica's undeclared fields explicitly": (text) =>
+    text.replaceAll('withoutFax)', "withoutFax, { onUnknownFields: 'drop' })"),
+  'Allow plain text for a service of `serve`': (text) =>
+    text.replace(
+      /("url": "(?:http|thrift):\/\/(?!localhost|127\.)[^"]*",)( "token")/g,
+      '$1 "allowPlaintext": true,$2',
+    ),
+  'Lock a row by the text of its date': (text) =>
+    text.replaceAll("'slot', { starts })", "'slot', { starts: starts.toISOString() })"),
 }
 
 /** Applies every edit to a page, a program or a command. */

@@ -249,6 +249,20 @@ describe.each(onPostgres)('$version $name on $driver with dates', (setup) => {
       }
     })
 
+    // Sequelize and PGlite disagree with themselves about a `timestamp`, as the other tests explain.
+    const keys = ['sequelize', 'pglite'].includes(setup.name) ? ['paid'] : COLUMNS
+    it.each(keys)(
+      'locks the row with the Date that the library has stored, or rejects it: %s',
+      async (column) => {
+        vi.stubEnv('TZ', zone)
+        const lock = async (tx: Foreign) => {
+          await db.setDate?.(tx, column, DATE)
+          expect(await lockRows(hf, tx, 'booking', { [column]: DATE })).toHaveLength(1)
+        }
+        expect((await datesAfter(() => hf.transaction(lock))) === 'rejected').toBe(isRejected(column))
+      },
+    )
+
     // PGlite itself reads a `timestamp` as local time, and writes it as UTC.
     const stable = setup.name === 'pglite' && zone !== 'UTC' ? ['day', 'paid'] : COLUMNS
     it.each(stable)('never shifts a value that readVersioned has returned: %s', async (column) => {
