@@ -355,7 +355,7 @@ export function assembleHoldfast<Tx>(
       checkArguments('hf.transaction', isFunction('the work', work))
       const settings =
         given === undefined ? undefined : resolveOptions('hf.transaction', TransactionSchema, given)
-      refuseNesting('hf.transaction', store)
+      refuseNesting('hf.transaction', store, { isRead: settings?.readOnly })
       const committed = store.transaction(
         (open) => callApplication([open], () => work(applicationTx<Tx>(open))),
         {

@@ -36,6 +36,7 @@ export function httpFailure(subject: string, shown: string, answer: HttpAnswer, 
   const { status, headers, text } = answer
   const { code, message } = errorIn(answer)
   if (status === 500 && code === 'TRANSACTION_ENDED') return new HoldfastError(code, undefined)
+  // A participant of the previous release sends this if a write outside its transaction may still commit.
   if (status === 500 && code === 'TRANSACTION_TIMEOUT')
     return new HoldfastError(code, {
       outsideWrite: { at: `a line that the log of ${shown} names`, isWaiting: true },

@@ -118,8 +118,8 @@ export interface BuiltInAdapter<Tx>
    */
   readonly clientOf?: (tx: Tx) => unknown
   /**
-   * Lets Holdfast intercept the BEGINs of a pool that the library has created. Runs before each transaction on
-   * PostgreSQL.
+   * Lets Holdfast intercept the statements on connections that the library creates by itself. Runs before each
+   * transaction that the library opens.
    */
   watchPool?(): void | Promise<void>
   /** True if a callback can send SQL that Holdfast does not see. */

@@ -68,7 +68,7 @@ export function openTransaction<Tx>(
     return decided.promise
   }
   const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
-    if (adapter.database === 'postgres') await adapter.watchPool?.()
+    await adapter.watchPool?.()
     await runAsOpening(opening, async () => open?.(work, { timeoutMs, isolation }))
     checkArguments(
       `the function that opens ${adapter.name} transactions`,

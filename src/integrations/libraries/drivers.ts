@@ -1,12 +1,13 @@
 /** Driver-specific code that is shared by the adapters of several libraries. */
 
+import type { EventEmitter } from 'node:events'
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { extendBeginOnPool } from '../../api/adapter/begin-settings.ts'
 import { unref } from '../../core/time/host-timers.ts'
 import { fieldsOf, textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { PgClient } from '../../store/orm/drivers.ts'
-import { transactionEndedError } from '../../store/orm/gate.ts'
+import { type CommitGate, transactionEndedError } from '../../store/orm/gate.ts'
 import { refuseStatement } from '../../store/orm/watch.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { setSocketDefaults } from '../../store/postgres/postgres-sockets.ts'
@@ -73,6 +74,17 @@ export function guardPg<Client extends Pick<PgClient, 'query'>>(
   })
 }
 
+const gateOfClient = sharedByCopies('gateOfClient', () => new WeakMap<object, CommitGate>())
+
+/** Reports the server's errors on this client to `gate`. Returns false for pg-native, which hides its connection. */
+export function reportPgFailures(client: PgClient, gate: CommitGate): boolean {
+  const { connection } = client as { connection?: EventEmitter }
+  if (!gateOfClient.has(client))
+    connection?.on('errorMessage', (error) => gateOfClient.get(client)?.onFailure?.(error))
+  gateOfClient.set(client, gate)
+  return connection !== undefined
+}
+
 /**
  * Makes a finished transaction reject all statements. In older versions of PGlite, it would stay usable after
  * a rollback.
@@ -81,6 +93,9 @@ export function revokePglite(tx: unknown): void {
   const refuse = () => Promise.reject(transactionEndedError())
   Object.assign(tx as PgliteTransaction, { query: refuse, exec: refuse, sql: refuse })
 }
+
+/** The connections to in-memory databases, which Holdfast shares with the application. */
+export const sharedConnections = sharedByCopies('sharedConnections', () => new WeakSet<object>())
 
 /**
  * Returns a function that opens another connection to the file of `db`, with the same driver. Callbacks need
@@ -96,6 +111,7 @@ export function reopen(connection: unknown): () => SqliteDatabaseLike {
     if (file) return new db.constructor(file)
     // An in-memory database cannot be opened twice, so share the connection, but do not let the store close
     // it.
+    sharedConnections.add(db)
     return {
       prepare: (text) => db.prepare(text),
       exec: (text) => db.exec(text),

@@ -8,18 +8,21 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { disconnectPg, isSyncSqlite, ofDriver, type PgClient } from '../../store/orm/drivers.ts'
+import type { CommitGate } from '../../store/orm/gate.ts'
 import { type Method, membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { guardPg, isPgPool, queryPglite, reopen, revokePglite } from './drivers.ts'
-import { watchWrites } from './outside-writes.ts'
+import { guardPg, isPgPool, queryPglite, reopen, reportPgFailures, revokePglite } from './drivers.ts'
+import { guardPglite, guardPgPool, guardSqlite } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 import {
   endBranchOfPostgresJs,
   postgresJsOf,
   queryPostgresJs,
   trackSavepoints,
 } from './postgres-js-transaction.ts'
+import { guardPostgresJs } from './postgres-js-writes.ts'
 
 const name = 'Drizzle'
 
@@ -71,8 +74,17 @@ export function holdfast<Tx>(db: Drizzle<Tx>, options?: AdapterOptions<NoInfer<T
   // `client` is checked in `driverOf` instead, because its type varies: with postgres.js, it is a function.
   membersOf<Omit<Session, 'client'>>(name, root.session, { transaction: 'function' })
   const adapter = isSyncSqlite(root.session.client) ? onSqlite(root.session) : onPostgres(root)
-  watchWrites(db, db, ['insert', 'update', 'delete', 'transaction'])
+  guardDriver(root, root.session.client, adapter.database)
+  watchOwnTransactions(root, 'transaction')
   return connect({ ...adapter, name, root } as BuiltInAdapter<unknown> as BuiltInAdapter<Tx>, options)
+}
+
+/** Guards the driver, because a prepared query of Drizzle goes straight to it. */
+function guardDriver(root: object, client: object, database: DriverPart['database']): void {
+  if (database === 'sqlite') guardSqlite(root, client)
+  else if (database === 'pglite') guardPglite(root, client)
+  else if (isPgPool(client)) guardPgPool(root, client)
+  else guardPostgresJs(root, postgresJsOf(client))
 }
 
 type DriverPart = Omit<BuiltInAdapter<Handle>, 'name' | 'root'>
@@ -84,7 +96,10 @@ function onPostgres(db: Handle): DriverPart {
   // With pg, pass the statement object on unchanged, because it may carry the name of a prepared statement.
   const senderOf = (tx: object) =>
     driver.pool ? (statement: object) => pgOf(tx).query(statement) : sendThrough(driver, tx as Handle)
-  const findOwn = findInCallbacks(name, [session, 'transaction', 'transaction'], senderOf)
+  // postgres.js rejects a failed transaction by itself, and asking PGlite costs no round trip.
+  const reportFailures = (tx: object, gate: CommitGate) =>
+    driver.pool ? reportPgFailures(pgOf(tx), gate) : driver.database === 'postgres'
+  const findOwn = findInCallbacks(name, [session, 'transaction', 'transaction'], senderOf, reportFailures)
   return {
     ...driver,
     clientOf,

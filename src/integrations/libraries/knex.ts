@@ -6,14 +6,8 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
-import { isNew, isWrite, noteWrite, WritesInFlight } from './outside-writes.ts'
-
-/** The argument of Knex's events. */
-interface KnexQuery {
-  readonly sql: string
-  readonly __knexUid: string
-  readonly __knexQueryUid: string
-}
+import { guardKnex } from './knex-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 
 /**
  * Connects Holdfast to Knex 3, on pg or better-sqlite3. Does no I/O.
@@ -37,19 +31,8 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
       'the first argument must be the result of knex()',
   )
   const database = databaseOfKnex(knex)
-  if (isNew(knex)) {
-    // Track BEGIN and COMMIT to know which connections are in a transaction. Knex's `__knexTxId` is
-    // unreliable, because older versions leave it on the connection after the transaction has ended.
-    const inTransaction = new Set<string>()
-    const writes = new WritesInFlight()
-    knex.on('query', ({ sql, __knexUid: connection, __knexQueryUid: id }: KnexQuery) => {
-      if (/^begin\b/i.test(sql)) inTransaction.add(connection)
-      else if (/^(?:commit|rollback);?$/i.test(sql)) inTransaction.delete(connection)
-      else if (!inTransaction.has(connection) && isWrite(sql)) writes.begin(id, noteWrite(knex))
-    })
-    for (const event of ['query-response', 'query-error'])
-      knex.on(event, (_: unknown, query: KnexQuery) => writes.end(query.__knexQueryUid))
-  }
+  guardKnex(knex, knex.client)
+  watchOwnTransactions(knex.client, 'transaction')
   // This object identifies the Knex instance in `find`, because the instance shares it with its transactions
   // and with the copies that `withUserParams` makes.
   const { connection } = knex.client.config

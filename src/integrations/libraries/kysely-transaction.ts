@@ -36,7 +36,7 @@ interface QueryResult {
 }
 
 /** `tx.withSchema(…)` and similar calls copy the executor with these methods. */
-const COPYING = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'] as const
+export const COPYING = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'] as const
 const QUERY_ID = { queryId: 'holdfast' }
 
 const refuse = (): Promise<never> => Promise.reject(transactionEndedError())

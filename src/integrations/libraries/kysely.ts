@@ -12,7 +12,7 @@ import {
   queryKysely,
   trackTransactionEnds,
 } from './kysely-transaction.ts'
-import { watchWrites } from './outside-writes.ts'
+import { guardKyselyWrites, watchKyselyTransactions } from './kysely-writes.ts'
 
 interface Kysely<Tx> {
   transaction(): { execute(work: (tx: Tx) => Promise<void>): Promise<unknown> }
@@ -48,7 +48,8 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
   const root = db as Kysely<Tx> & KyselyHandle
   const { adapter } = root.getExecutor()
   trackTransactionEnds(root)
-  watchWrites(root, root, ['insertInto', 'updateTable', 'deleteFrom', 'mergeInto', 'transaction'])
+  guardKyselyWrites(root, root)
+  watchKyselyTransactions(db.transaction())
   return connect<Tx>(
     {
       name: 'Kysely',

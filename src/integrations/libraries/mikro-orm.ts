@@ -5,15 +5,22 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { noTransaction } from '../../store/orm/link.ts'
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
+import { callbackOn, outsideWriteError } from '../../store/transaction/outside-write.ts'
 import { isPgPool, watchPgPool } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import { type KnexTransaction, ofKnex, queryKnex } from './knex-transaction.ts'
+import { guardKnex } from './knex-writes.ts'
 import { guardKysely, type KyselyHandle, ofKysely, queryKysely } from './kysely-transaction.ts'
+import { guardKyselyWrites } from './kysely-writes.ts'
+import { type ManagerWithEntities, watchEntities } from './mikro-orm-entities.ts'
+import { addRoot } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
+import { definerOf, wrap } from './wrap-once.ts'
 
 const name = 'MikroORM'
 
 /** The members of an entity manager that this adapter uses. */
-interface Manager {
+interface Manager extends ManagerWithEntities {
   readonly name: string
   readonly config: {
     get(option: 'context'): (name: string) => Manager | undefined
@@ -27,6 +34,9 @@ interface Manager {
   }
   getConnection(): {
     getNativeClient?(): unknown
+    /** MikroORM 7 has these two methods. */
+    initClient?(): Promise<void>
+    getClient?(): KyselyHandle
     getKnex?(): { readonly client: { readonly pool?: object } }
   }
   /** Returns the transaction of Knex (MikroORM 6) or of Kysely (MikroORM 7). */
@@ -45,7 +55,7 @@ interface PoolOptions {
  * Connects Holdfast to MikroORM 6.4 to 7, on PostgreSQL or better-sqlite3. Does no I/O.
  *
  * `tx` is a fork of the request's `EntityManager`, with its filters and schema but without its entities, so load
- * the entities that you change through `tx`. Holdfast flushes it after each callback. Call `tx.flush()` yourself
+ * the entities that you change through `tx`, or the transaction throws CONFIG_INVALID. Holdfast flushes it after each callback. Call `tx.flush()` yourself
  * if the result needs generated ids. On PostgreSQL, workers and locks need the `pool` option.
  *
  * @throws UNSUPPORTED for another database, or an untested version
@@ -75,10 +85,15 @@ export function holdfast<Em extends { transactional: unknown }>(
     fork: 'function',
     transactional: 'function',
     flush: 'function',
+    getUnitOfWork: 'function',
+    getComparator: 'function',
   })
   const driver = root.getDriver()
   const database = databaseOf(root)
   const isUtc = database === 'postgres' && root.getPlatform().getTimezone() === 'Z'
+  const entityChecks = new WeakMap<Manager, (tx: Manager) => void>()
+  watchOwnTransactions(definerOf(root, 'transactional'), 'transactional')
+  if (database === 'sqlite') refuseSecondTransactions(root)
   const adapter: BuiltInAdapter<Manager> = {
     name,
     database,
@@ -87,7 +102,13 @@ export function holdfast<Em extends { transactional: unknown }>(
     libraryPool: () => poolWithSize(driver, poolSizeOf(root)),
     async watchPool() {
       const connection = root.getConnection()
-      extendBeginOnKnexPool(connection.getKnex?.().client.pool)
+      await connection.initClient?.()
+      // MikroORM creates a new Knex or Kysely whenever it reconnects.
+      const knex = connection.getKnex?.()
+      if (knex === undefined) guardKyselyWrites(root, connection.getClient?.() as KyselyHandle)
+      else guardKnex(root, knex.client)
+      if (database !== 'postgres') return
+      extendBeginOnKnexPool(knex?.client.pool)
       watchPgPool(await connection.getNativeClient?.())
     },
     async transaction(work, { isolation }) {
@@ -97,7 +118,12 @@ export function holdfast<Em extends { transactional: unknown }>(
       const em = parent.fork({ disableContextResolution: true, disableTransactions: false })
       // MikroORM may set the request's session variables right after BEGIN. The level cannot change after that.
       const isolationLevel = database === 'postgres' ? isolation?.replace('-', ' ') : undefined
-      return withHiddenClient(pool, work, (run) => em.transactional(run, { isolationLevel }))
+      const isForCallback = isOpeningForCallback()
+      function watched(tx: Manager): Promise<void> {
+        if (isForCallback) entityChecks.set(tx, watchEntities(parent))
+        return work(tx)
+      }
+      return withHiddenClient(pool, watched, (run) => em.transactional(run, { isolationLevel }))
     },
     clientOf(em) {
       const trx = contextOf(em)
@@ -108,7 +134,10 @@ export function holdfast<Em extends { transactional: unknown }>(
       return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)
     },
     handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
-    flush: (em) => em.flush(),
+    async flush(em) {
+      await em.flush()
+      entityChecks.get(em)?.(em)
+    },
     isVersionConflict,
     guard(em, ends) {
       const trx = contextOf(em)
@@ -122,6 +151,19 @@ export function holdfast<Em extends { transactional: unknown }>(
     },
   }
   return connect(adapter as BuiltInAdapter<unknown> as BuiltInAdapter<Em>, options)
+}
+
+/** A fork flushes in its own transaction, which on SQLite would wait for the callback's connection until the timeout. */
+function refuseSecondTransactions(root: Manager): void {
+  const connection = root.getConnection()
+  const roots = addRoot(connection, root)
+  if (roots === undefined) return
+  wrap(connection, 'transactional', (call, self, given) => {
+    const scope = Object(given[1]).ctx ? undefined : callbackOn(roots)
+    return scope === undefined
+      ? call(self, given)
+      : Promise.reject(outsideWriteError(scope, undefined, 'this transaction or flush'))
+  })
 }
 
 /**

@@ -1,147 +1,162 @@
 /**
- * Warns if a callback writes through the library's root object instead of `tx`. Such a write uses another
- * connection, so it is not rolled back if the callback fails, and a retry repeats it. If the transaction
- * times out, its error names the write (store/transaction/outside-write.ts).
+ * Finds the writes that a callback makes past its `tx`, for the drivers. store/transaction/outside-write.ts has the rule.
+ *
+ * A statement is outside if the callback sends it through the root object, or on a connection or in a transaction that
+ * it has taken from the root object. The guards watch statements and not query builders, because `tx` can run a query
+ * that `db` has built. Holdfast takes its own connections outside the callback's context, so ids and locks pass.
  */
-
-import { types } from 'node:util'
-import { usersFrames } from '../../core/diagnostics/users-frames.ts'
-import { textOf } from '../../store/engine/driver-statement.ts'
+import { fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
-import { originalOf } from '../../store/orm/members.ts'
-import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
-import { type OutsideWrite, outsideWriteOf } from '../../store/transaction/outside-write.ts'
+import type { Method } from '../../store/orm/members.ts'
+import type { DialectName } from '../../store/sql/dialect.ts'
+import { isWrite } from '../../store/sql/is-write.ts'
+import { callbackScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import { callbackOn, forbidsWrites, outsideWriteError } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import { sharedConnections } from './drivers.ts'
+import { wrap, wrapOnce } from './wrap-once.ts'
 
-const MAX_FRAMES = 50
-const WRITE = /^\s*(?:insert|update|delete|merge)\b/i
+/** Maps the object that sends statements to the objects that were passed to `holdfast`. Several can share a pool. */
+export const rootsOf = sharedByCopies('outsideWrites.roots', () => new WeakMap<object, Set<object>>())
+/** Maps a connection or a transaction to the transaction of the callback that has opened it. */
+export const openedBy = sharedByCopies('outsideWrites.openedBy', () => new WeakMap<object, OwnScope>())
 
-const wrapped = sharedByCopies('writes', () => new WeakSet<object>())
-const reported = new WeakMap<object, Set<string>>()
-
-/** Returns true the first time that it sees `target`, so that a second `holdfast(db)` adds no listeners. */
-export function isNew(target: object): boolean {
-  return !wrapped.has(target) && Boolean(wrapped.add(target))
+/** Registers `root` as a user of `sender`. Returns the set of its users the first time, and otherwise undefined. */
+export function addRoot(sender: object, root: object): ReadonlySet<object> | undefined {
+  const known = rootsOf.get(sender)
+  const roots = (known ?? new Set<object>()).add(root)
+  rootsOf.set(sender, roots)
+  return known === undefined ? roots : undefined
 }
 
-export function isWrite(statement: unknown): boolean {
-  return WRITE.test(String(textOf(statement)))
+/** Returns the error for a statement that bypasses the transaction `scope`, or undefined if it may be sent. */
+export function refusalOf(
+  scope: OwnScope | undefined,
+  statement: unknown,
+  dialect?: DialectName,
+): Error | undefined {
+  if (!forbidsWrites(scope)) return undefined
+  const text = textOf(statement)
+  return isWrite(text, dialect) ? outsideWriteError(scope, text) : undefined
 }
 
-/**
- * Patches `methods` of `target` to detect writes that bypass a callback's transaction. A call is treated as a
- * write if `writes` returns true for its first argument.
- */
-export function watchWrites(
-  root: object,
+/** Guards asynchronous methods whose first argument is a statement. `scopeOf` returns the transaction that they bypass. */
+export function guardMethods(
   target: object,
   methods: readonly string[],
-  writes: (first: unknown) => boolean = () => true,
+  scopeOf: (self: object) => OwnScope | undefined,
 ): void {
-  if (!isNew(target)) return
-  for (const method of methods.filter((name) => typeof Reflect.get(target, name) === 'function')) {
-    const original = originalOf(target, method)
-    function value(this: unknown, ...given: unknown[]): unknown {
-      const write = enclosingScopes().length > 0 && writes(given[0]) ? noteWrite(root) : undefined
-      return write === undefined ? original(this, given) : follow(write, original(this, given))
-    }
-    Object.defineProperty(target, method, {
-      value,
-      writable: true,
-      configurable: true,
-      enumerable: Object.hasOwn(target, method),
+  for (const method of methods)
+    wrapOnce('outside writes', target, method, (call, self, given) => {
+      const refusal = refusalOf(scopeOf(self), given[0])
+      return refusal === undefined ? call(self, given) : Promise.reject(refusal)
     })
-  }
 }
 
-/** A call that the application makes on its library's root object, inside a callback on the same database. */
-export interface CallInCallback {
-  readonly scope: OwnScope
-  /** Captures the stack trace of the call. */
-  readonly trace: Error
-}
-
-/** Returns undefined unless a callback on the database `root` is running. */
-export function callInCallback(root: object): CallInCallback | undefined {
-  const scope = enclosingScopes().find(({ store }) => engineOf(store).library?.root === root)
-  if (scope === undefined) return undefined
-  const { stackTraceLimit } = Error
-  Error.stackTraceLimit = MAX_FRAMES
-  const trace = new Error()
-  Error.stackTraceLimit = stackTraceLimit
-  return { scope, trace }
-}
-
-/** Records the write if a callback on the database `root` is running, and warns once per call site. */
-export function noteWrite(root: object, call = callInCallback(root)): OutsideWrite | undefined {
-  const library = call && engineOf(call.scope.store).library
-  if (call === undefined || library === undefined) return undefined
-  const [frame] = usersFrames(call.trace)
-  const at = frame === undefined ? 'unknown' : `${frame.file}:${frame.line}`
-  const lines = reported.get(library) ?? new Set()
-  if (!lines.has(at))
-    library.log.warn(
-      'a callback writes outside its transaction, so a retry repeats the write; use tx instead',
-      {
-        library: library.name,
-        at,
-      },
-    )
-  reported.set(library, lines.add(at))
-  return outsideWriteOf(call.scope, at)
-}
-
-/**
- * Marks the write as pending until `result` settles. Drizzle and Kysely return a query builder, which sends
- * its statement only at the end of a chain of calls, so the results of a builder's methods are tracked too.
- */
-export function follow<T>(write: OutsideWrite, result: T): T {
-  if (types.isPromise(result)) {
-    write.waiting += 1
-    return result.finally(() => {
-      write.waiting -= 1
-    }) as T
-  }
-  // A lazy result of Prisma 8 calls its own `toArray` when it is awaited.
-  const { toArray } = Object(result)
-  if (typeof toArray === 'function')
-    return Object.assign(result as T & object, { toArray: () => follow(write, toArray.call(result)) })
-  if (!isBuilder(result)) return result
-  return new Proxy(result, {
-    get(target, name) {
-      const member: unknown = Reflect.get(target, name)
-      if (typeof member !== 'function' || name === 'constructor') return member
-      return (...given: unknown[]) => follow(write, member.apply(target, given))
-    },
+export function guardPgPool(
+  root: object,
+  pool: { on(event: 'acquire', listener: (client: object) => void): unknown },
+): void {
+  const roots = addRoot(pool, root)
+  if (roots === undefined) return
+  pool.on('acquire', (client) => void openedBy.delete(client))
+  wrap(pool, 'query', (call, self, given) => {
+    const refusal = refusalOf(callbackOn(roots), given[0])
+    return refusal === undefined ? callOutside(call, self, given) : failQuery(refusal, given)
+  })
+  wrap(pool, 'connect', (call, self, given) => {
+    const scope = callbackOn(roots)
+    if (scope === undefined) return callOutside(call, self, given)
+    const [callback] = given
+    if (typeof callback !== 'function')
+      return (callOutside(call, self, given) as Promise<object>).then((client) =>
+        guardPgClient(client, scope),
+      )
+    const guarded = (error: unknown, client?: object, release?: unknown) =>
+      callback(error, client && guardPgClient(client, scope), release)
+    return callOutside(call, self, [guarded])
   })
 }
 
 /**
- * Recognizes a query builder by `execute`, or by a method that continues an insert, update or merge.
- * Iterables are excluded, because arrays and maps also have a `values` method.
+ * A pool calls back in the asynchronous context of whoever has released or opened the connection, which may be another
+ * request's callback. So its sockets get no context, and a callback gets that of its caller.
  */
-function isBuilder(value: unknown): value is object {
-  if (typeof value !== 'object' || value === null || Symbol.iterator in value) return false
-  return ['execute', 'values', 'set', 'using'].some((name) => typeof Reflect.get(value, name) === 'function')
+function callOutside(
+  call: (self: object, given: unknown[]) => unknown,
+  self: object,
+  given: unknown[],
+): unknown {
+  const scopes = callbackScopes()
+  const callback = given.at(-1)
+  if (typeof callback === 'function')
+    given[given.length - 1] = (...answer: unknown[]) => runAsCallbackOf(scopes, () => callback(...answer))
+  return runAsCallbackOf(undefined, () => call(self, given))
+}
+
+function guardPgClient(client: object, scope: OwnScope): object {
+  openedBy.set(client, scope)
+  wrapOnce('outside writes', client, 'query', (call, self, given) => {
+    const refusal = refusalOf(openedBy.get(client), given[0])
+    return refusal === undefined ? call(self, given) : failQuery(refusal, given)
+  })
+  return client
+}
+
+/** Reports an error in the form that the caller of pg's `query` expects. */
+function failQuery(error: Error, given: readonly unknown[]): unknown {
+  if (isStream(given[0])) throw error
+  const last = given.at(-1)
+  const callback = typeof last === 'function' ? last : fieldsOf(given[0]).callback
+  return callback === undefined ? Promise.reject(error) : queueMicrotask(() => callback(error))
+}
+
+/** PGlite's `sql` calls `query`. A transaction that a callback opens begins only after the callback's own has ended. */
+export function guardPglite(root: object, db: object): void {
+  const roots = addRoot(db, root)
+  if (roots === undefined) return
+  guardMethods(db, ['query', 'exec'], () => callbackOn(roots))
+  wrap(db, 'transaction', (call, self, [work, ...rest]) => {
+    const scope = callbackOn(roots)
+    if (scope === undefined) return call(self, [work, ...rest])
+    const guarded = (tx: object) => {
+      guardMethods(tx, ['query', 'exec', 'sql'], () => scope)
+      return (work as Method)(tx)
+    }
+    return call(self, [guarded, ...rest])
+  })
 }
 
 /**
- * Tracks pending writes for a library that emits events before and after each statement. `key` pairs the two
- * events.
+ * Guards a connection of a synchronous driver, on which a write would block the process until it fails with SQLITE_BUSY.
+ * A statement that was prepared before `holdfast(db)` still does that.
  */
-export class WritesInFlight {
-  readonly #writes = new Map<unknown, OutsideWrite>()
-
-  begin(key: unknown, write: OutsideWrite | undefined): void {
-    if (write === undefined) return
-    write.waiting += 1
-    this.#writes.set(key, write)
+export function guardSqlite(root: object, db: object): void {
+  const roots = addRoot(db, root)
+  if (roots === undefined) return
+  function check(text: unknown): void {
+    const scope = callbackOn(roots)
+    const refusal = refusalOf(scope, text, 'sqlite')
+    if (refusal !== undefined && !isUsedBy(scope as OwnScope, db)) throw refusal
   }
+  wrap(db, 'exec', (call, self, given) => {
+    check(given[0])
+    return call(self, given)
+  })
+  wrap(db, 'prepare', (call, self, given) => {
+    const statement = call(self, given) as object
+    if (!isWrite(given[0], 'sqlite')) return statement
+    for (const method of ['run', 'get', 'all', 'iterate'])
+      wrap(statement, method, (run, prepared, values) => {
+        check(given[0])
+        return run(prepared, values)
+      })
+    return statement
+  })
+}
 
-  end(key: unknown): void {
-    const write = this.#writes.get(key)
-    if (write !== undefined) write.waiting -= 1
-    this.#writes.delete(key)
-  }
+/** A callback runs on the application's own connection if the database is in memory, or with the `transaction` option. */
+export function isUsedBy({ store }: OwnScope, db: object): boolean {
+  return sharedConnections.has(db) || engineOf(store).library?.opener === 'option'
 }

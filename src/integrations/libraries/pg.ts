@@ -9,7 +9,7 @@ import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { guardPg } from './drivers.ts'
-import { isWrite, watchWrites } from './outside-writes.ts'
+import { guardPgPool } from './outside-writes.ts'
 
 const clientsOfPool = sharedByCopies('clientsOfPool', () => new WeakMap<object, WeakSet<object>>())
 
@@ -39,7 +39,7 @@ export function holdfast(
     isPool(pool) || 'the first argument must be a pg.Pool (a pg.Client is one connection)',
   )
   const clients = clientsOf(pool)
-  watchWrites(pool, pool, ['query'], isWrite)
+  guardPgPool(pool, pool)
   return connect<PoolClient>(
     {
       name: 'pg',

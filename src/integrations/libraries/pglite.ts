@@ -6,7 +6,8 @@ import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { findInCallbacks } from './callback-transactions.ts'
 import { queryPglite, revokePglite } from './drivers.ts'
-import { watchWrites } from './outside-writes.ts'
+import { guardPglite } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 
 interface Pglite<Tx> {
   transaction(work: (tx: Tx) => Promise<void>): Promise<unknown>
@@ -16,7 +17,7 @@ interface Pglite<Tx> {
 /**
  * Connects Holdfast to PGlite, which runs PostgreSQL inside the process. Does no I/O.
  *
- * PGlite has one session, so transactions run one at a time. Inside a callback, use only `tx`: a statement
+ * PGlite has one session, so transactions run one at a time. Inside a callback, use only `tx`: a read
  * on `db` would wait for the callback until it times out.
  *
  * @throws CONFIG_INVALID if `db` is not a PGlite
@@ -36,8 +37,14 @@ export function holdfast<Tx>(
   checkArguments('holdfast', hasMethods('the first argument', db, 'a PGlite', 'transaction', 'exec', 'sql'))
   const name = 'PGlite'
   const driver = { database: 'pglite', query: queryPglite } as const
-  const find = findInCallbacks(name, [db, 'transaction'], (tx) => sendThrough(driver, tx))
-  watchWrites(db, db, ['query', 'exec', 'transaction'])
+  const find = findInCallbacks(
+    name,
+    [db, 'transaction'],
+    (tx) => sendThrough(driver, tx),
+    () => false,
+  )
+  guardPglite(db, db)
+  watchOwnTransactions(db, 'transaction')
   return connect<Tx>(
     {
       ...driver,

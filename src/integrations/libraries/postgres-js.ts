@@ -6,12 +6,14 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { findInCallbacks } from './callback-transactions.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 import {
   endBranchOfPostgresJs,
   postgresJsOf,
   queryPostgresJs,
   trackSavepoints,
 } from './postgres-js-transaction.ts'
+import { guardPostgresJs } from './postgres-js-writes.ts'
 
 /**
  * Connects Holdfast to postgres.js 4. Does no I/O.
@@ -38,6 +40,8 @@ export function holdfast<Types extends Record<string, unknown>>(
       'the first argument must be the result of postgres()',
   )
   const root = postgresJsOf(sql)
+  guardPostgresJs(sql, root)
+  watchOwnTransactions(sql, 'begin')
   const name = 'postgres.js'
   const driver = {
     database: 'postgres',
@@ -54,7 +58,13 @@ export function holdfast<Types extends Record<string, unknown>>(
       guard: (tx, _ends, onFailure) => trackSavepoints(tx, onFailure),
       endBranch: endBranchOfPostgresJs,
       transaction: (work) => sql.begin(work),
-      find: findInCallbacks(name, [sql, 'begin', 'savepoint', 'begin'], (tx) => sendThrough(driver, tx)),
+      // postgres.js rejects a transaction by itself if one of its statements has failed.
+      find: findInCallbacks(
+        name,
+        [sql, 'begin', 'savepoint', 'begin'],
+        (tx) => sendThrough(driver, tx),
+        () => true,
+      ),
     },
     options,
   )

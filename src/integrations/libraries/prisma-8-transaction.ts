@@ -15,13 +15,8 @@ type Work = (tx: Transaction) => Promise<void>
 
 /** The members of a client that Holdfast uses. All are public. */
 export interface Prisma8 {
-  readonly contract: {
-    readonly target: string
-    readonly domain: { readonly namespaces: Record<string, { readonly models: object }> }
-  }
-  readonly orm: Record<string, Record<string, object>>
+  readonly contract: { readonly target: string }
   runtime(): object
-  toSql(plan: unknown): { readonly sql: string }
   transaction(work: Work, options?: object): Promise<unknown>
 }
 

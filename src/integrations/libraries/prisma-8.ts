@@ -9,8 +9,9 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { isPgPool, watchPgPool } from './drivers.ts'
 import { watchBegins } from './hidden-client.ts'
+import { guardPgPool } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 import { needsSharedPool, type Prisma8, trackTransactions } from './prisma-8-transaction.ts'
-import { watchPrisma8Writes } from './prisma-8-writes.ts'
 
 export function isPrisma8(client: unknown): boolean {
   const { runtime, contract } = Object(client)
@@ -21,16 +22,15 @@ export function connectPrisma8<Tx>(client: unknown, options: AdapterOptions<Tx> 
   requireTested('Prisma 8')
   const db = membersOf<Prisma8>('Prisma 8', client, {
     contract: 'object',
-    orm: 'object',
     runtime: 'function',
-    toSql: 'function',
     transaction: 'function',
   })
   if (db.contract.target !== 'postgres') throw unsupported('Prisma 8')
   const pool = options?.pool
   if (!isPgPool(pool)) throw needsSharedPool()
   watchBegins(pool)
-  watchPrisma8Writes(db)
+  guardPgPool(db, pool)
+  watchOwnTransactions(db, 'transaction')
   const transactions = trackTransactions(db, pool)
   const of = (tx: object) => transactions.get(tx) ?? unknownTransaction()
   const adapter: BuiltInAdapter<object> = {

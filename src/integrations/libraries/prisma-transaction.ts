@@ -41,11 +41,15 @@ interface Engine {
 }
 
 interface RequestHandler {
-  request(request: {
-    readonly action: string
-    readonly transaction?: { readonly id?: string }
-    readonly protocolQuery: { readonly query: { readonly arguments?: { readonly query?: unknown } } }
-  }): Promise<unknown>
+  request(request: PrismaRequest): Promise<unknown>
+}
+
+export interface PrismaRequest {
+  readonly action: string
+  /** The call as the application has written it, such as `user.create`. */
+  readonly clientMethod?: string
+  readonly transaction?: { readonly id?: string; readonly kind?: 'itx' | 'batch' }
+  readonly protocolQuery: { readonly query: { readonly arguments?: { readonly query?: unknown } } }
 }
 
 export function prismaOf(client: unknown): PrismaHandle {

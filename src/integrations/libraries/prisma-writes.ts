@@ -1,73 +1,75 @@
 /**
- * Finds the writes that a callback makes through the Prisma client, or in its own `$transaction`.
+ * Finds the writes that a callback makes through the client of Prisma 6 or 7, or in its own `$transaction`.
  *
- * Prisma's promises are lazy. The application's call site is only on the stack when the promise is created.
- * But only the later request shows whether it runs at all, whether it writes, and in which transaction. An
- * asynchronous context therefore carries the call site to the request.
+ * On SQLite, it also protects the writes of other requests. Prisma has one connection there, so a write outside any
+ * transaction would become part of the one that Holdfast has open, and be rolled back with it. They take turns instead.
  */
-import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
-import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
-import { membersOf, originalOf } from '../../store/orm/members.ts'
-import { type CallInCallback, callInCallback, follow, isNew, isWrite, noteWrite } from './outside-writes.ts'
-import { idOf, type PrismaHandle } from './prisma-transaction.ts'
+import { isOpening } from '../../api/adapter/begin-settings.ts'
+import { engineOf } from '../../store/orm/engine-of.ts'
+import { type Method, membersOf } from '../../store/orm/members.ts'
+import { isInOwnCallback } from '../../store/orm/own-transactions.ts'
+import { isWrite } from '../../store/sql/is-write.ts'
+import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
+import { callbackOn, forbidsWrites, outsideWriteError } from '../../store/transaction/outside-write.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import { addRoot } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
+import { idOf, type PrismaHandle, type PrismaRequest } from './prisma-transaction.ts'
+import { wrap } from './wrap-once.ts'
 
 const MODEL_WRITE = /^(?:create|update|upsert|delete)/
 
-type Run = (transaction?: unknown) => unknown
-
-/**
- * The base client, without any `$extends`. A `tx` inherits from it, but has its own `_createPrismaPromise`.
- */
-interface OriginalClient {
-  _createPrismaPromise(run: Run, operation?: unknown): unknown
-  $transaction(...given: unknown[]): unknown
-}
-
-const calls = sharedByCopies('prisma.calls', () => new AsyncVariable<CallInCallback>())
-/** Maps each base client to the clients, possibly extended, that were passed to `holdfast`. */
-const rootsOfClient = sharedByCopies('prisma.roots', () => new WeakMap<object, Set<object>>())
-
-export function watchPrismaWrites(root: PrismaHandle): void {
-  const client = membersOf<OriginalClient>('Prisma', Reflect.get(root, '_originalClient'), {
-    _createPrismaPromise: 'function',
+export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite'): void {
+  // This is the base client, from which each `tx` and each result of `$extends` inherit.
+  const client = membersOf<{ $transaction: Method }>('Prisma', Reflect.get(root, '_originalClient'), {
     $transaction: 'function',
   })
-  const roots = rootsOfClient.get(client) ?? new Set()
-  rootsOfClient.set(client, roots.add(root))
-  if (!isNew(client)) return
+  const roots = addRoot(client, root)
+  if (roots === undefined) return
+  watchOwnTransactions(client, '$transaction')
+  /** The ids of the open transactions that callbacks have begun. */
+  const openedBy = new Map<string | undefined, OwnScope>()
+  const inTurn = database === 'sqlite' ? takingTurns() : undefined
 
-  /** Nested calls from an extension or a `$transaction` keep the call site of the outermost call. */
-  function newCall(): CallInCallback | undefined {
-    if (calls.get()?.scope.hasEnded === false) return undefined
-    for (const one of roots) {
-      const call = callInCallback(one)
-      if (call !== undefined) return call
+  wrap(client, '$transaction', (call, self, [work, ...rest]) => {
+    const isNested = idOf(self as PrismaHandle) !== undefined
+    if (inTurn !== undefined && isOpening() && !isNested) return inTurn(() => call(self, [work, ...rest]))
+    const scope = isNested ? undefined : callbackOn(roots)
+    if (scope === undefined || typeof work !== 'function') return call(self, [work, ...rest])
+    let id: string | undefined
+    const marking = (tx: PrismaHandle) => {
+      id = idOf(tx)
+      openedBy.set(id, scope)
+      return work(tx)
     }
-    return undefined
-  }
+    return (call(self, [marking, ...rest]) as Promise<unknown>).finally(() => openedBy.delete(id))
+  })
 
-  const createPromise = client._createPrismaPromise
-  client._createPrismaPromise = (run, operation) => {
-    const call = newCall()
-    return createPromise(call ? (transaction) => calls.run(call, run, transaction) : run, operation)
-  }
-  const transaction = originalOf(client, '$transaction')
-  client.$transaction = function (this: unknown, ...given) {
-    const call = newCall()
-    return call ? calls.run(call, transaction, this, given) : transaction(this, given)
-  }
+  /** A write of the code that has the connection must not wait for it. */
+  const hasConnection = () =>
+    enclosingScopes().some(({ store }) => roots.has(engineOf(store).library?.root as object)) ||
+    isInOwnCallback((tx) => (tx as PrismaHandle)._engine === root._engine)
 
-  const handler = root._requestHandler
-  const send = handler.request.bind(handler)
-  handler.request = (request) => {
-    const call = calls.get()
-    if (call === undefined || call.scope.hasEnded) return send(request)
-    const { action, transaction, protocolQuery } = request
-    // A replica's `update` can run its callback in a transaction that Prisma has not opened.
-    const tx = call.scope.handle as PrismaHandle | undefined
-    const isOutside = tx === undefined || transaction?.id !== idOf(tx)
-    const writes = MODEL_WRITE.test(action) || isWrite(protocolQuery.query.arguments?.query)
-    const write = isOutside && writes ? noteWrite(root, call) : undefined
-    return write === undefined ? send(request) : follow(write, send(request))
+  wrap(root._requestHandler, 'request', (call, self, given) => {
+    const { action, clientMethod, transaction, protocolQuery } = given[0] as PrismaRequest
+    const writes = () => MODEL_WRITE.test(action) || isWrite(protocolQuery.query.arguments?.query, database)
+    const scope = transaction?.kind === 'itx' ? openedBy.get(transaction.id) : callbackOn(roots)
+    if (forbidsWrites(scope) && writes())
+      return Promise.reject(outsideWriteError(scope, undefined, clientMethod))
+    const waits =
+      inTurn !== undefined &&
+      transaction === undefined &&
+      (action === 'executeRaw' || writes()) &&
+      !hasConnection()
+    return waits ? inTurn(() => call(self, given)) : call(self, given)
+  })
+}
+
+function takingTurns(): (run: () => unknown) => Promise<unknown> {
+  let last: Promise<unknown> = Promise.resolve()
+  return (run) => {
+    const running = last.then(run)
+    last = running.catch(() => {})
+    return running
   }
 }

@@ -8,7 +8,6 @@ import type { SizedPool } from '../../store/engine/engine.ts'
 import { requireTested, unsupported } from '../../store/orm/members.ts'
 import { releaseLostConnections, watchPgPool } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
-import { isNew } from './outside-writes.ts'
 import { connectPrisma8, isPrisma8 } from './prisma-8.ts'
 import {
   endBranchOfPrisma,
@@ -18,7 +17,8 @@ import {
   prismaOf,
   queryPrisma,
 } from './prisma-transaction.ts'
-import { watchPrismaWrites } from './prisma-writes.ts'
+import { guardPrisma } from './prisma-writes.ts'
+import { isNew } from './wrap-once.ts'
 
 type TransactionOf<Client> = Client extends {
   $transaction(work: (tx: infer Tx) => never, options?: never): unknown
@@ -88,7 +88,7 @@ export function holdfast<Client extends PrismaClient>(
   if (database === undefined) throw unsupported('Prisma')
   requireClientEngine(root)
   releaseLostConnections(options?.pool)
-  watchPrismaWrites(root)
+  guardPrisma(root, database)
   disableTimer(root)
   const adapter: BuiltInAdapter<PrismaHandle> = {
     name: 'Prisma',
@@ -130,7 +130,7 @@ function requireClientEngine({ _engine }: PrismaRoot): void {
  * send ROLLBACK on a connection that the server has closed, which causes an unhandled rejection in Prisma 6.
  */
 function disableTimer({ _engine: engine }: PrismaRoot): void {
-  if (!isNew(engine)) return
+  if (!isNew('timer', engine)) return
   const direct = engine.transaction.bind(engine)
   engine.transaction = (action, headers, about) =>
     direct(action, headers, action === 'start' && isOpening() ? { ...about, timeout: NO_TIMEOUT_MS } : about)

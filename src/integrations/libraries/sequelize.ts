@@ -7,7 +7,10 @@ import { ofDriver, type PgClient } from '../../store/orm/drivers.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
-import { isNew, noteWrite, WritesInFlight } from './outside-writes.ts'
+import { callbackOn, forbidsWrites, outsideWriteError } from '../../store/transaction/outside-write.ts'
+import { addRoot, openedBy, refusalOf } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
+import { wrap } from './wrap-once.ts'
 
 const name = 'Sequelize'
 const WRITE = /^(?:INSERT|UPSERT|(?:BULK)?(?:UPDATE|DELETE))$/
@@ -21,15 +24,17 @@ interface Sequelize<Tx> {
 /** The members that this adapter uses. `connectionManager` is private. */
 interface Root {
   readonly connectionManager: { readonly config: { readonly pool: { readonly max: number } } }
-  addHook(
-    name: string,
-    hook: (options: { readonly transaction?: unknown; readonly type: string }) => void,
-  ): void
+  addHook(name: string, hook: (options: QueryOptions, query: object) => void): void
   transaction(work: (tx: never) => Promise<void>): Promise<unknown>
   query(
     text: string,
     options: object,
   ): Promise<[rows: unknown[], result?: number | { readonly rowCount?: number }]>
+}
+
+interface QueryOptions {
+  readonly transaction?: Transaction | null
+  readonly type: string
 }
 
 /** The private members of a transaction. */
@@ -70,12 +75,10 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     transaction: 'function',
     query: 'function',
   })
-  if (isNew(root)) {
-    const writes = new WritesInFlight()
-    root.addHook('beforeQuery', (query) => {
-      if (!query.transaction && WRITE.test(query.type)) writes.begin(query, noteWrite(root))
-    })
-    root.addHook('afterQuery', (query) => writes.end(query))
+  watchOwnTransactions(root, 'transaction')
+  const roots = addRoot(root, root)
+  if (roots !== undefined) {
+    root.addHook('beforeQuery', (options, query) => guardQuery(roots, options, query))
     root.addHook('afterPoolAcquire', extendBeginOnClient)
   }
   return connect<Tx>(
@@ -100,6 +103,25 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     },
     options,
   )
+}
+
+/** The hook does not get the SQL, which Sequelize passes to the query's `run`. */
+function guardQuery(roots: ReadonlySet<object>, { transaction, type }: QueryOptions, query: object): void {
+  const scope = callbackOn(roots)
+  if (scope === undefined) return
+  let outermost = transaction
+  while (outermost?.parent) outermost = outermost.parent
+  wrap(query, 'run', (call, self, given) => {
+    const [text] = given
+    if (outermost && /^start transaction/i.test(String(text))) openedBy.set(outermost, scope)
+    const bypassed = outermost ? openedBy.get(outermost) : scope
+    // `findOrCreate` hides its INSERT in a temporary function.
+    const refusal =
+      WRITE.test(type) && forbidsWrites(bypassed)
+        ? outsideWriteError(bypassed, text)
+        : refusalOf(bypassed, text)
+    return refusal === undefined ? call(self, given) : Promise.reject(refusal)
+  })
 }
 
 function ofTransaction(tx: unknown): DetectedTransaction {

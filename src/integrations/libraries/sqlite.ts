@@ -6,6 +6,8 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { isSyncSqlite } from '../../store/orm/drivers.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reopen } from './drivers.ts'
+import { guardSqlite } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
 
 /**
  * Connects Holdfast to a connection of better-sqlite3, libsql or `node:sqlite`. Does no I/O.
@@ -31,6 +33,8 @@ export function holdfast<Db extends SqliteDatabaseLike>(
     'holdfast',
     isSyncSqlite(db) || 'the first argument must be a connection of better-sqlite3, libsql or node:sqlite',
   )
+  guardSqlite(db, db)
+  watchOwnTransactions(db, 'transaction', { txOf: () => db })
   return connect<Db>(
     {
       name: 'SQLite',

@@ -11,8 +11,12 @@ import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts
 import { type Method, membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import { callbackOn } from '../../store/transaction/outside-write.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { reopen } from './drivers.ts'
-import { watchWrites } from './outside-writes.ts'
+import { addRoot, guardMethods, isUsedBy } from './outside-writes.ts'
+import { watchOwnTransactions } from './own-transactions.ts'
+import { definerOf, wrap } from './wrap-once.ts'
 
 const name = 'TypeORM'
 
@@ -36,20 +40,6 @@ interface Driver {
   /** The only connection to SQLite. */
   readonly databaseConnection?: object
 }
-
-/** Repositories write through these methods of the root's entity manager. */
-const WRITES = [
-  'save',
-  'insert',
-  'update',
-  'upsert',
-  'delete',
-  'remove',
-  'softDelete',
-  'softRemove',
-  'increment',
-  'decrement',
-]
 
 /**
  * Connects Holdfast to TypeORM 0.3.22 to 1, on pg or better-sqlite3. Does no I/O.
@@ -75,7 +65,8 @@ export function holdfast(
   const { type } = source.options
   if (type !== 'postgres' && type !== 'better-sqlite3') throw unsupported(name)
   const root = source as DataSource & { readonly driver: Driver }
-  watchWrites(root, source.manager, WRITES)
+  guardRunners(root)
+  watchOwnTransactions(definerOf(source.manager, 'transaction'), 'transaction')
   const onDriver: Partial<BuiltInAdapter<EntityManager>> =
     type === 'postgres'
       ? {
@@ -106,6 +97,26 @@ export function holdfast(
     },
     options,
   )
+}
+
+/**
+ * Repositories, query builders, raw SQL and transactions all ask for a query runner. On SQLite they get the same one,
+ * which is also the callback's own if the database is in memory, or with the `transaction` option.
+ */
+function guardRunners(source: DataSource & { readonly driver: Driver }): void {
+  const roots = addRoot(source, source)
+  if (roots === undefined) return
+  function bypassed(): OwnScope | undefined {
+    const scope = callbackOn(roots)
+    return scope && isUsedBy(scope, source.driver.databaseConnection as object) ? undefined : scope
+  }
+  wrap(source, 'createQueryRunner', (call, self, given) => {
+    const runner = call(self, given) as object
+    const scope = callbackOn(roots)
+    if (scope !== undefined)
+      guardMethods(runner, ['query'], source.options.type === 'postgres' ? () => scope : bypassed)
+    return runner
+  })
 }
 
 /** The `transaction` option may pass a query runner in place of its entity manager. */

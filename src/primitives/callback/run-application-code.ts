@@ -18,6 +18,7 @@ import { Deadline } from '../../store/engine/deadline.ts'
 import { callApplication } from '../../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { enclosingScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import { forbidWritesUntil } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { unlessRefused } from '../../store/transaction/refused-writes.ts'
 import type { Evidence } from './blame.ts'
@@ -138,7 +139,9 @@ async function supervise<T>(
     // whose callback runs outside the callbacks of its branches.
     const outer = enclosingScopes()
     return await unlessRefused(scopes, () =>
-      outer.includes(scopes[0] as OwnScope) ? code() : runAsCallbackOf([...outer, ...scopes], code),
+      outer.includes(scopes[0] as OwnScope)
+        ? code()
+        : forbidWritesUntil(scopes, runAsCallbackOf([...outer, ...scopes], code)),
     )
   } catch (error) {
     evidence.connection = {

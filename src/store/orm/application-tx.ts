@@ -8,6 +8,7 @@ import type { Store, Transaction } from '../store.ts'
 import { enclosingScopes, isReplayed } from '../transaction/enclosing-scope.ts'
 import type { Scope } from '../transaction/scope.ts'
 import { engineOf, isSameDatabase } from './engine-of.ts'
+import { ownTransactionsOn } from './own-transactions.ts'
 
 /** Returns the object that application code receives: the library's transaction, or else `tx` itself. */
 export function applicationTx<Tx>(tx: Transaction): Tx {
@@ -57,23 +58,35 @@ function isLazyQuery(value: unknown): boolean {
 interface NestingRemedies {
   readonly inTransaction?: string
   readonly inSaga?: string
+  /** True if the call writes nothing, so that it may run beside a transaction that the application has opened. */
+  readonly isRead?: boolean | undefined
+  /** True if the call never uses the `transaction` option, which could join the application's transaction. */
+  readonly bypassesOption?: boolean
 }
 
 /**
  * A second transaction inside a callback would commit even if the callback's transaction rolls back. Every
  * public write without `tx` is subject to this check, except for locks and ids, which must survive a
  * rollback.
- * @throws CONFIG_INVALID inside a callback on the same database, and in the code of a saga outside its steps
+ * @throws CONFIG_INVALID inside a callback of Holdfast or of a library on the same database, and in the code of a saga outside its steps
  */
 export function refuseNesting(subject: string, store: Store, remedies?: NestingRemedies): void {
   const {
     inTransaction = 'use the tx of the enclosing callback',
     inSaga = 'make it in s.transaction or s.step',
+    isRead = false,
+    bypassesOption = false,
   } = remedies ?? {}
+  const isInCallback = enclosingScopes().some((outer) => isSameDatabase(outer.store, store))
+  const mayJoin = !bypassesOption && engineOf(store)?.library?.opener === 'option'
   checkArguments(
     subject,
-    enclosingScopes().every((outer) => !isSameDatabase(outer.store, store)) ||
-      `a transaction is already open here; ${inTransaction}`,
+    !isInCallback || `a transaction is already open here; ${inTransaction}`,
+    isInCallback ||
+      isRead ||
+      mayJoin ||
+      ownTransactionsOn(store).every(({ isReadOnly }) => isReadOnly) ||
+      'this call would commit even if your open transaction rolled back; use the tx of that transaction, or make the call after it',
     !isReplayed() || `the code of a saga runs again after each wait, so this call would repeat; ${inSaga}`,
   )
 }

@@ -104,7 +104,7 @@ export function checkAlone(subject: string, store: Store, hf: HasStore): void {
     subject,
     hf[INTERNALS].store === store || 'it was defined with another result of holdfast(db)',
   )
-  refuseNesting(subject, store)
+  refuseNesting(subject, store, { isRead: subject === 'readVersioned', bypassesOption: true })
 }
 
 async function runAlone<T>(

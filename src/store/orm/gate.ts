@@ -11,6 +11,8 @@
  * - RELEASE waits for the calls that began inside the savepoint. ROLLBACK TO cancels those calls.
  * - SAVEPOINT waits too, because a rollback to it must not undo the writes of an earlier call. It does not
  *   wait for calls that run application code, because that code may have sent the SAVEPOINT.
+ * - PostgreSQL answers the COMMIT of a failed transaction with ROLLBACK, and most libraries report success. So if a
+ *   call has written and a statement has failed since, COMMIT first asks the server, and rejects if it would roll back.
  *
  * If every call is awaited, no statement waits. gate-states.ts has the states and their transitions.
  */
@@ -40,6 +42,8 @@ import {
  * sends COMMIT from inside such a call, for example in the callback of `mergeVersioned`.
  */
 const WAIT_MAX_MS = 30_000
+
+const IN_FAILED_TRANSACTION = '25P02'
 
 const EVENTS: Readonly<Record<Control['kind'], PhaseEvent>> = {
   begin: 'begin',
@@ -73,7 +77,7 @@ export class CommitGate {
   readonly endGuards = new Set<() => Promise<void>>()
   /** Set while the transaction is Holdfast's own. */
   lateUndo: LateUndo | undefined
-  /** Set while the transaction is Holdfast's own. Receives the error of each statement that fails. */
+  /** Set while the transaction is Holdfast's own, or has a write of Holdfast. Receives the error of each statement that fails. */
   onFailure: ((error: unknown) => void) | undefined
   #phase: Phase = 'unknown'
   #access: Access = 'free'
@@ -83,6 +87,8 @@ export class CommitGate {
    */
   readonly #liftedBy = new Map<AccessEvent, Promise<unknown>>()
   #hooks: (() => void)[] = []
+  /** Sends a statement that fails if the transaction has failed. Set once COMMIT has a reason to ask. */
+  #probe: (() => Promise<unknown>) | undefined
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
 
@@ -152,6 +158,14 @@ export class CommitGate {
     this.#hooks.push(hook)
   }
 
+  /** Reports a write of Holdfast in the application's transaction. With `hidesFailures`, COMMIT always probes. */
+  noteWrite(probe: () => Promise<unknown>, hidesFailures = false): void {
+    this.onFailure = () => {
+      this.#probe = probe
+    }
+    if (hidesFailures) this.#probe = probe
+  }
+
   /** Sends the statements of all calls one at a time, in order. */
   send<T>(call: GateCall, send: () => Promise<T>): Promise<T> {
     const checked = () => (this.calls.has(call) ? send() : Promise.reject(transactionEndedError()))
@@ -175,6 +189,7 @@ export class CommitGate {
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#phase === 'refused' || this.calls.size + this.#hooks.length > 0)
       return false
+    if (this.#mustProbe(control)) return false
     this.#note(control)
     return true
   }
@@ -199,7 +214,8 @@ export class CommitGate {
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
       return this.#held.then(() => this.pass(control, send, rollBack))
     if (control === undefined) return send()
-    if (this.#awaitedBy(control).length === 0) return this.#forward(control, send, rollBack)
+    if (this.#awaitedBy(control).length === 0 && !this.#mustProbe(control))
+      return this.#forward(control, send, rollBack)
     const previous = this.#held
     const passed = within(systemClock, WAIT_MAX_MS, this.#settle(control), transactionEndedError).then(
       () => this.#forward(control, send, rollBack),
@@ -211,6 +227,10 @@ export class CommitGate {
     const held: Promise<unknown> = Promise.allSettled([previous, passed]).then(done)
     this.#held = held
     return passed
+  }
+
+  #mustProbe({ kind }: Control): boolean {
+    return kind === 'commit' && this.#probe !== undefined && this.lateUndo === undefined
   }
 
   #hasCallback(): boolean {
@@ -235,6 +255,17 @@ export class CommitGate {
       await setImmediate()
       if (this.isOver) throw transactionEndedError()
     }
+    if (!this.#mustProbe(control) || this.#unhandledFailure() !== undefined) return
+    // COMMIT itself reports any other error, such as a lost connection.
+    const cause = await this.#probe?.().catch((error: unknown) => error)
+    if (Object(cause).code === IN_FAILED_TRANSACTION)
+      throw new HoldfastError('TRANSACTION_ABORTED', undefined, { cause })
+  }
+
+  #unhandledFailure(): { readonly error: unknown } | undefined {
+    for (const { promise, isLate, isDoomed } of this.calls)
+      if (promise?.failure && (isLate || isDoomed || !promise.observed)) return promise.failure
+    return undefined
   }
 
   async #forward(
@@ -252,9 +283,8 @@ export class CommitGate {
         await Promise.all(lateUndo.running)
       }
       if (lateUndo?.error !== undefined) return this.#refuse(lateUndo.error, rollBack)
-      for (const { promise, isLate, isDoomed } of this.calls)
-        if (promise?.failure && (isLate || isDoomed || !promise.observed))
-          return this.#refuse(promise.failure.error, rollBack)
+      const failure = this.#unhandledFailure()
+      if (failure !== undefined) return this.#refuse(failure.error, rollBack)
     }
     this.#note(control)
     const result = await (isRepeated ? send().catch(() => {}) : send()).finally(async () => {
@@ -283,7 +313,7 @@ export class CommitGate {
     if (kind === 'rollback') this.#moveAccess('branch-ended')
     if (kind === 'commit' || kind === 'rollback') {
       this.ends += 1
-      this.lateUndo = this.onFailure = undefined
+      this.lateUndo = this.onFailure = this.#probe = undefined
       this.calls.clear()
       this.#hooks = []
     }

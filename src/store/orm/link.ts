@@ -13,6 +13,11 @@ export interface LibraryLink {
    */
   readonly isUncertain?: boolean
   readonly send: SendToDriver
+  /**
+   * For a gate that does not see the library's statements. Starts reporting their errors to `gate.onFailure`, or returns
+   * false if it cannot.
+   */
+  readonly reportFailures?: () => boolean
   /** Replaces `gate.afterCommit` if the gate does not see the reply to COMMIT. */
   readonly afterCommit?: (hook: () => void) => void
 }

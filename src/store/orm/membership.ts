@@ -2,6 +2,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Engine, Membership, SendToDriver } from '../engine/engine.ts'
 import type { StatementPromise } from '../engine/statement-promise.ts'
+import { isWrite } from '../sql/is-write.ts'
 import type { GateCall } from './gate.ts'
 import { type LibraryLink, noTransaction } from './link.ts'
 
@@ -28,6 +29,13 @@ export function enterGate(
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open
+    if (
+      gate.onFailure === undefined &&
+      !engine.dialect.singleWriter &&
+      gate.calls.has(call) &&
+      isWrite(statement.text)
+    )
+      gate.noteWrite(() => open.send({ text: 'select 1', values: [] }), open.reportFailures?.() === false)
     // Queue the check for an open transaction together with the statement, to keep concurrent calls in order.
     const probed =
       open.isUncertain && gate.phase === 'unknown' ? gate.send(call, () => probe(open)) : undefined
@@ -42,6 +50,7 @@ export function enterGate(
 
   /** If no transaction was open, unregisters the call so that it cannot fail the next transaction. */
   function failed(error: unknown): never {
+    if (link?.gate.calls.has(call) && link.gate.lateUndo === undefined) link.gate.onFailure?.(error)
     if (isHoldfastError(error, 'CONFIG_INVALID') && link?.gate.phase !== 'open') {
       link?.gate.calls.delete(call)
       // No COMMIT will report this failure, so raise an unhandled rejection.

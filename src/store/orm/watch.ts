@@ -48,13 +48,13 @@ export function watch<Name extends string>(
 
   function sendAndFollow(given: unknown[]): unknown {
     const { lateUndo, onFailure } = gate
-    if (lateUndo === undefined) return direct(...given)
+    if (lateUndo === undefined && onFailure === undefined) return direct(...given)
     const rethrow = (error: unknown): never => {
       onFailure?.(error)
       throw error
     }
     // Unlike PostgreSQL, SQLite can still commit after a statement has failed.
-    const follow = (sent: unknown) => dialect === 'postgres' && lateUndo.follow(sent)
+    const follow = (sent: unknown) => dialect === 'postgres' && lateUndo?.follow(sent)
     const callback = given.at(-1)
     if (typeof callback !== 'function') {
       try {

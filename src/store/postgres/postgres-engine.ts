@@ -8,6 +8,7 @@ import type {
   Statements,
 } from '../engine/engine.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'
+import { runAsCallbackOf } from '../transaction/enclosing-scope.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
@@ -86,7 +87,10 @@ export class PostgresEngine implements Engine {
     const leave =
       permits === undefined ? () => {} : (permits.tryEnter() ?? (await permits.enter(options.deadline)))
     try {
-      const client = await (options.urgent ? this.#urgent.connect(options.deadline) : this.pool.connect())
+      // A connection that is taken inside a callback cannot write. See transaction/outside-write.ts.
+      const client = await runAsCallbackOf(undefined, () =>
+        options.urgent ? this.#urgent.connect(options.deadline) : this.pool.connect(),
+      )
       return new PostgresSession(client, this.pool, this.#options, options, leave)
     } catch (error) {
       leave()

@@ -25,6 +25,11 @@ export function enclosingScopes(): OwnScope[] {
   return callbacks.get()?.filter((scope) => !scope.hasEnded) ?? []
 }
 
+/** Like `enclosingScopes`, but includes the transactions that have ended, and allocates nothing. */
+export function callbackScopes(): readonly OwnScope[] | undefined {
+  return callbacks.get()
+}
+
 /** True if the callback of `scope` has led to this call, even if its transaction has ended since. */
 export function isInCallbackOf(scope: OwnScope): boolean {
   return callbacks.get()?.includes(scope) === true

@@ -16,7 +16,7 @@ import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
 import { idleLimitOf } from './idle-limit.ts'
-import { withOutsideWrite } from './outside-write.ts'
+import { forbidWritesUntil, readOnlyScopes, unwrapRefusal } from './outside-write.ts'
 import { OwnScope } from './own-scope.ts'
 import { unlessRefused } from './refused-writes.ts'
 import { asUnanswered } from './unanswered.ts'
@@ -84,10 +84,12 @@ export async function runCallback<T>(
   const session = beginning instanceof Promise ? await awaitSession(store, beginning, deadline) : beginning
   const scope = new OwnScope(store, session, attempt, deadline)
   scope.writeLock = writeLock
+  if (readOnly && application) readOnlyScopes.add(scope)
+  let running: Promise<T> | undefined
   try {
     const scopes = application ? [...enclosingScopes(), scope] : undefined
     const run = () => runAsCallbackOf(scopes, () => work(scope, session))
-    const running = application
+    running = application
       ? unlessRefused([scope], () => engine.library?.enter(scope, session, run) ?? run())
       : work(scope, session)
     const result = await deadline.race(running)
@@ -98,7 +100,8 @@ export async function runCallback<T>(
     // Libraries wrap the driver's errors. Use the original error, so that a retriable failure is recognized.
     const { libraryError } = session
     const isStoreFailure = isRetriable(libraryError) || isHoldfastError(libraryError, 'STORE_UNAVAILABLE')
-    const error = isStoreFailure && !deadline.fired ? libraryError : withOutsideWrite(thrown, scope, deadline)
+    const error = isStoreFailure && !deadline.fired ? libraryError : unwrapRefusal(thrown)
+    if (deadline.fired && running !== undefined) forbidWritesUntil([scope], running).catch(() => {})
     scope.end()
     const isSilent =
       (await rollBackAndRelease(session, scope, error)) === 'silent' && thrown === deadline.reason

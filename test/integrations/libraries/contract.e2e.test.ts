@@ -773,28 +773,12 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     })
   }
 
-  if (!isSqlite && /^(pg|drizzle|kysely|typeorm|knex|sequelize|prisma)/.test(name)) {
-    it("warns once, with the source line, if a callback writes through the library's database object instead of tx", async () => {
-      const warnings: unknown[] = []
-      const watched = db.connect({
-        ...on.options,
-        log: { ...silentLog, warn: (...given: unknown[]) => void warnings.push(given) },
-      })
-      await watched.transaction((tx) => db.insert(tx, 1))
-      await db.insert(db.root, 2)
-      expect(warnings).toEqual([])
-      for (const id of [3, 4]) {
-        let written: unknown
-        await watched.transaction(() => {
-          written = db.insert(db.root, id)
-          return hasServer(setup) ? written : undefined // PGlite runs the statement after the transaction
-        })
-        await written
-      }
-      await watched.close()
-      expect(warnings).toHaveLength(1)
-      expect(JSON.stringify(warnings)).toMatch(/outside its transaction/)
-      expect(JSON.stringify(warnings)).toMatch(copy === undefined ? /libraries\.ts:\d+/ : /\.c?js:\d+/)
+  if (name !== 'custom') {
+    it("refuses a write that a callback makes through the library's database object instead of tx", async () => {
+      await expect(hf.transaction(() => db.insert(db.root, 1))).rejects.toThrow(
+        'outside the transaction of its callback',
+      )
+      expect(await on.read('select id from item')).toEqual([])
     })
   }
 

@@ -1,5 +1,4 @@
 /** Tests of the adapter for Prisma 8 alone. Only the project `libraries` runs this file. */
-import { fileURLToPath } from 'node:url'
 import { silentLog } from 'holdfast'
 import type { AdapterOptions } from 'holdfast/adapter'
 import { readVersioned, updateVersioned } from 'holdfast/lock'
@@ -236,23 +235,20 @@ it("stores Prisma's values as results, and never shifts them in a versioned upda
   expect(await db.orm.public.cart.all()).toEqual([cart])
 })
 
-it('warns once for each source line that writes through db in a callback, and for no other line', async () => {
-  const lines: string[] = []
-  const warn = (_: string, fields: Foreign) => void lines.push(fields.at)
-  const { db, hf } = await openShop({}, () => ({ log: { ...silentLog, warn } }))
+it('refuses each kind of write through db in a callback, and nothing else', async () => {
+  const { db, hf } = await openShop()
   const other = await openShop()
   let id = 0
 
-  const silent: Work[] = [
+  const allowed: Work[] = [
     (tx) => tx.orm.public.cart.create({ id: ++id }),
     (tx) => tx.transaction((inner: Foreign) => run(inner, inner.raw.sql`delete from cart`)),
     () => db.orm.public.cart.all(),
     () => db.query(db.sql.public.cart.select('id').build()),
     () => other.db.orm.public.cart.create({ id: ++id }),
   ]
-  for (const work of silent) await hf.transaction(work)
+  for (const work of allowed) await hf.transaction(work)
   await db.orm.public.cart.create({ id: ++id })
-  expect(lines).toEqual([])
 
   const writes = [
     () => db.orm.public.cart.create({ id: ++id }),
@@ -261,22 +257,8 @@ it('warns once for each source line that writes through db in a callback, and fo
     () => db.runtime().query(db.sql.public.cart.delete().returning('id').build()),
     () => db.transaction((own: Foreign) => own.orm.public.cart.create({ id: ++id })),
   ]
-  for (const write of [...writes, ...writes]) await hf.transaction(write)
-  const first = Number(/adapter\.test\.ts:(\d+)$/.exec(lines[0] ?? '')?.[1])
-  expect(lines).toEqual(writes.map((_, n) => `${fileURLToPath(import.meta.url)}:${first + n}`))
-})
-
-it('does not allow a retry while a lazy write through db is blocked', async () => {
-  const { db, hf, valuesOf } = await openShop()
-  let written: unknown
-  async function writeTwice(tx: Foreign): Promise<void> {
-    await tx.orm.public.cart.create({ id: 1 })
-    written = Promise.resolve(db.orm.public.cart.createAll([{ id: 1 }]))
-    await written
-  }
-  await expect(hf.transaction(writeTwice, { timeoutMs: 1_000 })).rejects.toMatchObject({
-    details: { outsideWrite: { isWaiting: true } },
-  })
-  await written
-  expect(await valuesOf('select id from cart')).toEqual([1])
+  const carts = await db.orm.public.cart.all()
+  for (const write of writes)
+    await expect(hf.transaction(write)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+  expect(await db.orm.public.cart.all()).toEqual(carts)
 })

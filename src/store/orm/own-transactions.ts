@@ -1,0 +1,64 @@
+/** Finds the transactions that the application has opened itself, with a callback, around the current call. */
+import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
+import type { Store } from '../store.ts'
+import { engineOf } from './engine-of.ts'
+import { type DetectedTransaction, isNoTransaction } from './link.ts'
+import type { Method } from './members.ts'
+
+interface OwnTransaction {
+  readonly tx: object
+  readonly isReadOnly: boolean
+  isRunning: boolean
+}
+
+const enclosing = sharedByCopies('ownTransactions', () => new AsyncVariable<readonly OwnTransaction[]>())
+
+/** Wraps the callback of a transaction, so that `ownTransactionsOn` finds that transaction until it has returned. */
+export function asOwnCallback(work: Method, isReadOnly: boolean, txOf = (first: unknown) => first): Method {
+  return function (this: unknown, ...given) {
+    const own = { tx: Object(txOf(given[0])), isReadOnly, isRunning: true }
+    const end = (): void => {
+      own.isRunning = false
+    }
+    let returned: unknown
+    try {
+      returned = enclosing.run([...running(), own], () => work.apply(this, given))
+      return isEager(returned) ? returned.finally(end) : returned
+    } finally {
+      if (!isEager(returned)) end()
+    }
+  }
+}
+
+/** Returns the application's open transactions on the database of `store` whose callbacks have led to this call. */
+export function ownTransactionsOn(store: Store): OwnTransaction[] {
+  return running().filter(({ tx }) => isOpenOn(store, tx))
+}
+
+/** True if the callback of a transaction that `matches` has led to this call, and has not returned yet. */
+export function isInOwnCallback(matches: (tx: object) => boolean): boolean {
+  return running().some(({ tx }) => matches(tx))
+}
+
+function running(): OwnTransaction[] {
+  return enclosing.get()?.filter(({ isRunning }) => isRunning) ?? []
+}
+
+/** A callback that returns a lazy query has finished, and a handler would start that query. */
+function isEager(value: unknown): value is Promise<unknown> {
+  return value instanceof Promise && value.constructor === Promise
+}
+
+/** Some libraries let a callback commit by itself, and continue afterwards. */
+function isOpenOn(store: Store, tx: object): boolean {
+  try {
+    const found: DetectedTransaction | undefined = engineOf(store)?.library?.find(tx)
+    if (found === undefined || found.link !== undefined) return found !== undefined
+    const { inTransaction, isTransaction } = Object(found.client)
+    return Boolean(inTransaction ?? isTransaction)
+  } catch (error) {
+    if (isNoTransaction(error)) return false
+    throw error
+  }
+}
