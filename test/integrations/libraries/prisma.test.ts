@@ -1,7 +1,5 @@
 /** Tests of the adapter for Prisma alone. Only the project `libraries` runs this file. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
-import { silentLog } from 'holdfast'
 import { createReplica } from 'holdfast/replica'
 import { describe, expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
@@ -26,12 +24,10 @@ describe.each(prismas)('the $version Prisma', (setup) => {
     expect(await replica.get('stock', 'items')).toMatchObject({ value: 0 })
   })
 
-  it('warns once for each source line that writes through the client in a callback, and for no other line', async () => {
-    const lines: string[] = []
-    const warn = (_: string, fields: Foreign) => void lines.push(fields.at)
+  it('refuses each kind of write through the client in a callback, and nothing else', async () => {
     await using place = await freshPlace(setup)
     await using otherPlace = await freshPlace(setup)
-    await using on = await connect(setup, place.at, 5, { log: { ...silentLog, warn } })
+    await using on = await connect(setup, place.at, 5)
     await using other = await connect(setup, otherPlace.at, 5)
     for (const one of [on, other]) await createTables(one)
     const prisma = on.db.root
@@ -41,7 +37,7 @@ describe.each(prismas)('the $version Prisma', (setup) => {
     let id = 0
     const data = () => ({ data: { id: ++id } })
 
-    const silent: ((tx: Foreign) => unknown)[] = [
+    const allowed: ((tx: Foreign) => unknown)[] = [
       (tx) => tx.item.create(data()),
       (tx) => tx.$executeRaw`delete from item`,
       (tx) => on.db.nested(tx, (inner) => inner.item.create(data())),
@@ -53,9 +49,8 @@ describe.each(prismas)('the $version Prisma', (setup) => {
       () => void prisma.item.create(data()), // never runs
       () => other.db.root.item.create(data()),
     ]
-    for (const work of silent) await on.hf.transaction(async (tx) => void (await work(tx)))
+    for (const work of allowed) await on.hf.transaction(async (tx) => void (await work(tx)))
     await prisma.item.create(data())
-    expect(lines).toEqual([])
 
     const writes = [
       () => prisma.item.create(data()),
@@ -66,9 +61,15 @@ describe.each(prismas)('the $version Prisma', (setup) => {
       () => prisma.$transaction((own: Foreign) => own.item.create(data())),
       () => prisma.$transaction([prisma.item.create(data())]),
     ]
-    for (const write of [...writes, ...writes]) await on.hf.transaction(async () => void (await write()))
-    const first = Number(/prisma\.test\.ts:(\d+)$/.exec(lines[0] ?? '')?.[1])
-    expect(lines).toEqual(writes.map((_, n) => `${fileURLToPath(import.meta.url)}:${first + n}`))
+    const items = await prisma.item.findMany()
+    for (const write of [
+      ...writes,
+      () => prisma.$transaction([prisma.item.count(), prisma.item.create(data())]),
+    ])
+      await expect(on.hf.transaction(async () => void (await write()))).rejects.toThrow(
+        'outside the transaction',
+      )
+    expect(await prisma.item.findMany()).toEqual(items)
   })
 
   it.each(['no option', 'the option transaction'])(

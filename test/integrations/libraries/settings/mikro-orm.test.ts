@@ -102,18 +102,19 @@ describe.each(versions)('the %s MikroORM', (version) => {
     expect(await second.cancelled()).toEqual(['public acme', 'public globex'])
   })
 
-  it("shares neither the request's entities nor its transaction", async () => {
+  it("does not share the request's entities", async () => {
     const { orm, hf, invoice, asTenant, cancelAll, cancelled } = await openShop()
-    async function request(em: Foreign): Promise<never> {
+    async function request(em: Foreign): Promise<void> {
       const loaded = await em.findOne(invoice, 1)
       await hf.transaction(async (tx) => {
         expect(await tx.findOne(invoice, 1)).not.toBe(loaded)
         await cancelAll(tx)
       })
-      throw new Error('undo')
     }
     const outer = () => orm.em.transactional(request, { ignoreNestedTransactions: true })
-    await expect(asTenant('acme', outer)).rejects.toThrow('undo')
+    await expect(asTenant('acme', outer)).rejects.toThrow('even if your open transaction rolled back')
+    expect(await cancelled()).toEqual([])
+    await asTenant('acme', () => request(orm.em))
     expect(await cancelled()).toEqual(['eu acme'])
   })
 
