@@ -1,7 +1,6 @@
 /** Finds the writes that a callback makes past its `tx` on Knex. Each transaction has its own client, without these guards. */
 import type { EventEmitter } from 'node:events'
-import { callbackOn } from '../../store/transaction/outside-write.ts'
-import { addRoot, refusalOf } from './outside-writes.ts'
+import { addRoot, callbackOn, refusalOf } from './outside-writes.ts'
 import { wrap } from './wrap-once.ts'
 
 interface Builder {

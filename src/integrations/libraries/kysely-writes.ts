@@ -3,10 +3,9 @@
  * before `holdfast(db)`, so the guards are on its class. All executors of one Kysely share their `adapter`.
  */
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
-import { callbackOn } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { COPYING, type KyselyHandle } from './kysely-transaction.ts'
-import { addRoot, guardMethods, refusalOf, rootsOf } from './outside-writes.ts'
+import { addRoot, callbackOn, guardMethods, refusalOf, rootsOf } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { wrapOnce } from './wrap-once.ts'
 

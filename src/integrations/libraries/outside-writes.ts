@@ -5,6 +5,7 @@
  * it has taken from the root object. The guards watch statements and not query builders, because `tx` can run a query
  * that `db` has built. Holdfast takes its own connections outside the callback's context, so ids and locks pass.
  */
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
@@ -12,10 +13,13 @@ import type { Method } from '../../store/orm/members.ts'
 import type { DialectName } from '../../store/sql/dialect.ts'
 import { isWrite } from '../../store/sql/is-write.ts'
 import { callbackScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
-import { callbackOn, forbidsWrites, outsideWriteError } from '../../store/transaction/outside-write.ts'
+import { forbidsWrites, refusals } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { sharedConnections } from './drivers.ts'
 import { wrap, wrapOnce } from './wrap-once.ts'
+
+/** Matches the start of a write up to its table, which contains no values. */
+const HEAD = /^\s*((?:insert into|update|delete from|merge into)\s+[\w."`]+)/i
 
 /** Maps the object that sends statements to the objects that were passed to `holdfast`. Several can share a pool. */
 export const rootsOf = sharedByCopies('outsideWrites.roots', () => new WeakMap<object, Set<object>>())
@@ -28,6 +32,30 @@ export function addRoot(sender: object, root: object): ReadonlySet<object> | und
   const roots = (known ?? new Set<object>()).add(root)
   rootsOf.set(sender, roots)
   return known === undefined ? roots : undefined
+}
+
+/** Returns the transaction of the callback that has led to this call, if it is on one of these root objects. */
+export function callbackOn(roots: ReadonlySet<unknown> | undefined): OwnScope | undefined {
+  return callbackScopes()?.find(
+    (scope) => forbidsWrites(scope) && roots?.has(engineOf(scope.store).library?.root),
+  )
+}
+
+/** `write` names the write for the reader. By default, that is the start of its SQL. */
+export function outsideWriteError(
+  scope: OwnScope,
+  text: unknown,
+  write = HEAD.exec(String(text))?.[1],
+): Error {
+  const error = new HoldfastError('CONFIG_INVALID', {
+    subject: engineOf(scope.store).library?.name ?? 'transaction',
+    problems: [
+      `${write ?? 'a write'} is outside the transaction of its callback, so a retry would repeat it; ` +
+        'use tx, or a client with its own connections for a write that must survive a rollback',
+    ],
+  })
+  refusals.add(error)
+  return error
 }
 
 /** Returns the error for a statement that bypasses the transaction `scope`, or undefined if it may be sent. */

@@ -1,7 +1,6 @@
 /** Finds the writes that a callback makes past its `tx` on postgres.js. Each `sql` object has its own query handler. */
-import { callbackOn } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
-import { addRoot, openedBy, refusalOf, rootsOf } from './outside-writes.ts'
+import { addRoot, callbackOn, openedBy, refusalOf, rootsOf } from './outside-writes.ts'
 import type { PostgresJs } from './postgres-js-transaction.ts'
 import { wrap, wrapOnce } from './wrap-once.ts'
 

@@ -11,10 +11,9 @@ import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts
 import { type Method, membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
-import { callbackOn } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { reopen } from './drivers.ts'
-import { addRoot, guardMethods, isUsedBy } from './outside-writes.ts'
+import { addRoot, callbackOn, guardMethods, isUsedBy } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { definerOf, wrap } from './wrap-once.ts'
 

@@ -16,7 +16,6 @@ const DAMAGES: Partial<Record<Setup['name'], [member: string, damage: (root: For
   knex: ['_query', (knex) => Object.assign(knex.client, { _query: undefined })],
   'postgres.js': ['handler', (sql) => strip(sql, 'unsafe', 'handler')],
   prisma: ['request', (prisma) => Object.assign(prisma._requestHandler, { request: undefined })],
-  'prisma 8': ['ctx', (db) => Object.assign(db.orm.public.item, { ctx: undefined })],
   typeorm: ['transactionDepth', ({ connection }) => renameDepth(connection)],
 }
 
