@@ -775,9 +775,13 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
 
   if (name !== 'custom') {
     it("refuses a write that a callback makes through the library's database object instead of tx", async () => {
-      await expect(hf.transaction(() => db.insert(db.root, 1))).rejects.toThrow(
-        'outside the transaction of its callback',
-      )
+      // With this option, TypeORM has one query runner on SQLite, so the write is part of the transaction.
+      const joins = name === 'typeorm' && isSqlite && on.options.transaction !== undefined
+      const failing = hf.transaction(async () => {
+        await db.insert(db.root, 1)
+        throw new Error('declined')
+      })
+      await expect(failing).rejects.toThrow(joins ? 'declined' : 'outside the transaction of its callback')
       expect(await on.read('select id from item')).toEqual([])
     })
   }
