@@ -45,7 +45,8 @@ export class Directory {
   async agree(own: Store, subject: string, proposed: string): Promise<string> {
     const known = await readFact(own, subject)
     if (known !== undefined) return known
-    for (const store of this.#stores()) if (store.dialect.singleWriter) refuseNesting('shards.of', store)
+    for (const store of this.#stores())
+      if (store.dialect.singleWriter) refuseNesting('shards.of', store, { isRead: true })
     let value = (await this.find(subject, own)) ?? proposed
     const stores = this.#stores()
     for (const store of stores) {

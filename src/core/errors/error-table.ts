@@ -40,7 +40,7 @@ type TimeoutDetails = {
   readonly unanswered?: UnansweredRequest
   /** Set if the worker's lease has determined the timeout, which happens only on SQLite. */
   readonly leaseTtlMs?: number
-  /** A write that the callback made without its `tx`. `at` is its file and line. */
+  /** A write that a participant of release 0.1 has made without its `tx`. Later releases refuse such a write. */
   readonly outsideWrite?: { readonly at: string; readonly isWaiting: boolean }
 }
 

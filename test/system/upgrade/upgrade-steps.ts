@@ -41,6 +41,10 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     ),
   'Lock a row by the text of its date': (text) =>
     text.replaceAll("'slot', { starts })", "'slot', { starts: starts.toISOString() })"),
+  'Write through `tx` in callbacks': (text) =>
+    text.replaceAll('hf.transaction((tx) => db.insert(', 'hf.transaction((tx) => tx.insert('),
+  'Pass `tx` inside your own transactions': (text) =>
+    text.replaceAll(/(db\.transaction\(\(tx\) => \w+\.start\()hf/g, '$1tx'),
 }
 
 /** Applies every edit to a page, a program or a command. */
