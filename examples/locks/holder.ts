@@ -1,7 +1,7 @@
 /** A process that deposits into an account while it holds a lock, or while it leads. main.ts starts two of them. */
 import { readFileSync } from 'node:fs'
 import { holdfast, isHoldfastError, sql } from 'holdfast'
-import { createLocks, defineLeader, type FencedLock, fence } from 'holdfast/lock'
+import { createLocks, defineLeader, type FencedLock } from 'holdfast/lock'
 import { openEngine } from './engine.ts'
 
 export interface Part {
@@ -24,26 +24,29 @@ const hf = holdfast(store, { log: { warn() {}, error: console.error } })
 const { engine, ttlMs } = await openEngine(locksUrl)
 const locks = createLocks(hf, { engine, owner: name })
 
-if (role === 'lock') {
-  await locks.withLock('example-account', deposit, { ttlMs })
-} else {
+if (role === 'leader') {
   await new Promise((resolve, reject) => {
     const lead = (term: FencedLock) => deposit(term).then(resolve, reject)
     hf.worker([defineLeader(hf, 'example-teller', lead, { locks, ttlMs })])
       .start()
       .catch(reject)
   })
+} else if (isFenced) {
+  await locks.withLock('example-account', deposit, { ttlMs })
+} else {
+  // This is the mistake: a lock from `acquire` fences nothing, unless it is passed to `fence`.
+  const lock = await locks.acquire('example-account', { ttlMs })
+  await deposit(lock)
+  await lock[Symbol.asyncDispose]() // unlike `release`, this does not throw if the engine has dropped the connection
 }
 await hf.close()
 await locks.close()
 process.exit() // also closes the client of the engine
 
-/** Reads the balance, and writes a new one. The two calls of `fence` are the whole remedy. */
+/** Reads the balance, and writes a new one. Under `withLock` and in a leader's term, both transactions are fenced. */
 async function deposit(lock: FencedLock): Promise<void> {
   say(`${role === 'lock' ? 'acquires the lock' : 'is elected'}, with the token ${lock.token}`)
   const balance = await hf.transaction(async (tx) => {
-    // Fence the read too. Otherwise a former holder could still write between this read and the write below.
-    if (isFenced) await fence(hf, tx, lock)
     const [account] = await tx.query('select balance from account')
     return Number(account?.balance)
   })
@@ -53,10 +56,7 @@ async function deposit(lock: FencedLock): Promise<void> {
   if (isPaused) await pause()
 
   try {
-    await hf.transaction(async (tx) => {
-      if (isFenced) await fence(hf, tx, lock)
-      await tx.execute(sql`update account set balance = ${balance + amount}`)
-    })
+    await hf.transaction((tx) => tx.execute(sql`update account set balance = ${balance + amount}`))
     say(`adds ${amount}, and writes ${balance + amount}`)
   } catch (error) {
     if (!isHoldfastError(error, 'STALE_FENCE')) throw error

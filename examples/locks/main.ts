@@ -1,6 +1,6 @@
 /**
- * Ada is paused beyond her lease, between a read and a write, and Bob takes over. This happens four times: under a lock and
- * to a leader, each without and with fencing. Exits with 1 unless Bob's deposit is lost in exactly the runs without fencing.
+ * Ada is paused beyond her lease, between a read and a write, and Bob takes over. This happens three times: under a lock
+ * without and with fencing, and to a leader. Exits with 1 unless Bob's deposit is lost in exactly the run without fencing.
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -27,18 +27,20 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => 
 
 console.log('An account has 100. Two processes deposit into it: ada 10, and bob 50.')
 console.log(`Their locks are in ${locksUrl === undefined ? 'SQLite' : new URL(locksUrl).host}.`)
-for (const role of ['lock', 'leader'] as const) {
-  for (const isFenced of [false, true]) {
-    console.log(`\nA ${role} ${isFenced ? 'with' : 'without'} fencing`)
-    const balance = await play(role, isFenced)
-    const isLost = balance < 150
-    console.log(`  The balance is ${balance}. Bob's deposit is ${isLost ? 'LOST' : 'safe'}.`)
-    if (isLost === isFenced) process.exitCode = 1
-  }
+for (const [role, isFenced] of [
+  ['lock', false],
+  ['lock', true],
+  ['leader', true],
+] as const) {
+  console.log(`\nA ${role} ${isFenced ? 'with' : 'without'} fencing`)
+  const balance = await play(role, isFenced)
+  const isLost = balance < 150
+  console.log(`  The balance is ${balance}. Bob's deposit is ${isLost ? 'LOST' : 'safe'}.`)
+  if (isLost === isFenced) process.exitCode = 1
 }
 console.log(`
 A lease cannot stop a paused process. Each holder gets a higher fencing token,
-and \`fence\` makes the database reject the lower one. Ada can then try again.
+and under \`withLock\` the database rejects the lower one. Ada can then try again.
 
 Read next: examples/locks/holder.ts`)
 

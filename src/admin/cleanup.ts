@@ -1,5 +1,6 @@
 import { attemptExpiry } from '../messaging/inbox/crash-records.ts'
 import { messageExpiry } from '../messaging/queue/retention.ts'
+import { fenceExpiry } from '../primitives/fence/fence-statements.ts'
 import { recordExpiry } from '../primitives/idempotency/expiry.ts'
 import { memberExpiry } from '../primitives/lease/expiry.ts'
 import { Cleanup } from '../primitives/worker/expiry.ts'
@@ -26,6 +27,7 @@ const EXPIRIES = [
   ...auditExpiries,
   historyExpiry,
   messageExpiry,
+  fenceExpiry,
 ]
 
 /**

@@ -58,14 +58,15 @@ const LocksSchema = v.object({
  * Returns distributed locks, read-write locks and semaphores. A held lock is renewed in the background, and
  * expires if its process dies. Does no I/O.
  *
- * A paused process can outlive its lock. Pass the lock to `fence` in each transaction that the lock protects.
+ * A paused process can outlive its lock. The transactions under `withLock` are therefore fenced automatically.
+ * With `acquire`, pass the lock to `fence`.
  *
  * @throws CONFIG_INVALID if an option is invalid, or your database library needs the option `pool`
  * @see Kleppmann, "How to do distributed locking" (2016)
  * @example
  * ```ts
  * const locks = createLocks(hf)
- * await locks.withLock('invoice:42', (lock) => closeInvoice(42, lock))
+ * await locks.withLock('invoice:42', () => hf.transaction((tx) => closeInvoice(tx, 42)))
  * ```
  */
 export function createLocks(hf: AnyHoldfast, options?: CreateLocksOptions): Locks
@@ -86,7 +87,13 @@ export function createLocks(first: AnyHoldfast | CreateLocksOptions, options?: C
       'createLocks',
       listen === undefined || 'listen is for locks in the database, not for an engine',
     )
-    return new EngineLocks(engine, log, owner, queuesOf(engine))
+    return new EngineLocks(
+      engine,
+      log,
+      owner,
+      queuesOf(engine),
+      isAlone ? undefined : internalsOf('createLocks', hf).store,
+    )
   }
   const internals = internalsOf('createLocks', hf)
   internals.requireBackground('createLocks')
@@ -95,7 +102,7 @@ export function createLocks(first: AnyHoldfast | CreateLocksOptions, options?: C
     const reason = `the listen option of createLocks needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`
     throw new HoldfastError('UNSUPPORTED', { reason })
   }
-  return new EngineLocks(storeLocks(store, listen, log), log, owner, queuesOf(store))
+  return new EngineLocks(storeLocks(store, listen, log), log, owner, queuesOf(store), internals.store)
 }
 
 const localQueues = new WeakMap<object, LocalQueues>()
@@ -163,8 +170,8 @@ export interface LeaderDefinition extends WorkDefinition {
  * leader, which calls `work`. When `work` returns or throws, the leader's term ends, and they elect again.
  *
  * If the worker stops or loses its leadership, `term.signal` aborts, and `work` must return. A paused process can
- * continue after another has become the leader. Pass `term` to `fence` in your transactions, so that its writes are
- * rejected.
+ * continue after another has become the leader. The transactions that `work` opens are therefore fenced: they
+ * throw STALE_FENCE instead of committing.
  *
  * @throws CONFIG_INVALID if the name or an option is invalid
  * @see Gray and Cheriton, "Leases: An efficient fault-tolerant mechanism for distributed file cache consistency" (1989)
@@ -208,12 +215,13 @@ export function defineLeader(
 }
 
 /**
- * Keeps a process that has lost its lock from writing. Call it in each transaction that the lock protects,
- * before the first read, so that you cannot read rows that the previous holder is about to change.
+ * Keeps a process that has lost its lock from writing. `withLock` and `defineLeader` do that automatically.
+ * Call it for a lock from `acquire`, or for a token from another service. Call it in each transaction that the lock
+ * protects, before the first read, so that you cannot read rows that the previous holder is about to change.
  *
  * Each holder of a lock has a higher fencing token than the one before. `fence` records the token under the lock's
  * name. Once that has committed, it rejects lower tokens, and the same token from another holder, unless an operator
- * resets the fence. A former holder can still write until the next holder has called `fence`.
+ * resets the fence. A former holder can still write until the next holder has recorded its token.
  *
  * The fence's row stays locked until your transaction ends, so other holders wait for it. You can pass
  * several locks, but not an empty list.

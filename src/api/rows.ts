@@ -238,7 +238,7 @@ function withoutTx<T>(
         'this call would bypass your transaction option; ' +
           `pass a tx, as in hf.transaction((tx) => ${subject}(hf, tx, …))`,
     )
-    return run({ ...OWN_TABLES, application: opener === 'library' })
+    return run({ ...OWN_TABLES, application: opener === 'library', isOfCaller: true })
   }
   return reportToAttempt(store, call())
 }

@@ -60,6 +60,13 @@ end $holdfast$`,
   on @schema@."holdfast_replica_record" (collection)
   where is_early = 1`,
 
+  /** Both are null in a row that `fence` has written. See primitives/fence/fence-statements.ts. */
+  `alter table @schema@."holdfast_fence" add column if not exists engine text`,
+  `alter table @schema@."holdfast_fence" add column if not exists expires_at_ms bigint`,
+  `create index concurrently if not exists "holdfast_fence_expiry"
+  on @schema@."holdfast_fence" (expires_at_ms)
+  where expires_at_ms is not null`,
+
   /** An erasure finds a person's schedules by their key. */
   `create index concurrently if not exists "holdfast_work_schedule_key"
   on @schema@."holdfast_work_schedule" (work_key)

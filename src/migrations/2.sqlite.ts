@@ -7,6 +7,12 @@ export default [
 
   `create index if not exists "holdfast_replica_record_early" on "holdfast_replica_record" (collection)
   where is_early = 1`,
+
+  `alter table "holdfast_fence" add column engine text`,
+  `alter table "holdfast_fence" add column expires_at_ms integer`,
+  `create index if not exists "holdfast_fence_expiry" on "holdfast_fence" (expires_at_ms)
+  where expires_at_ms is not null`,
+
   `create index if not exists "holdfast_work_schedule_key" on "holdfast_work_schedule" (work_key)
   where work_key is not null`,
 ]

@@ -55,6 +55,8 @@ export interface TransactionOptions {
    * after a version conflict.
    */
   readonly isSupervised?: boolean | undefined
+  /** True if the transaction makes a write for which the application has passed no `tx`. See transaction/guards.ts. */
+  readonly isOfCaller?: boolean | undefined
   /** Appended to `application_name` while the transaction is open. It must not need escaping in SQL. */
   readonly label?: string | undefined
   /**
@@ -93,6 +95,10 @@ export interface Store extends AsyncDisposable {
     sessionIdleLimitMs?: number
     canLimitReplies?: boolean
     applicationName?: string
+    /** True if the default isolation level is above read committed. */
+    hasOneSnapshot?: boolean
+    /** The role of the store's sessions on PostgreSQL, if they can write fences. */
+    fencingRole?: string | undefined
   }
   /** Carries the application's async context with messages and work items. */
   readonly context?: ContextCarrier | undefined

@@ -22,7 +22,7 @@ from thriftpy2.protocol import TCompactProtocolFactory
 from thriftpy2.rpc import client_context
 from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFactory
 
-from holdfast_client import WorkFailedError, WorkPendingError, check_fence, migrate, once
+from holdfast_client import WorkFailedError, WorkPendingError, check_fence
 from holdfast_client.client import AsyncClient, Client
 
 
@@ -337,24 +337,6 @@ def test_the_client_verifies_certificates_and_the_server_survives_corrupt_tls_re
             with client.lock("tls"):
                 assert len(client.next_ids(10_000)) == 10_000
         assert len(asyncio.run(server.client(AsyncClient, ssl_context=trusting).next_ids(2))) == 2
-
-
-def test_warns_once_if_an_unfenced_lock_is_released_inside_a_transaction(client, caplog):
-    def take_fenced():
-        with client.lock("account") as lock:
-            check_fence(db, lock)
-
-    with closing(sqlite3.connect(":memory:")) as db:
-        migrate(db)
-        with client.lock("account"), db:
-            once(db, "around", lambda: None, scope="debit")
-        with db:
-            once(db, "fenced", take_fenced, scope="debit")
-        assert "before its transaction" not in caplog.text
-        for key in ("first", "second"):
-            with db:
-                once(db, key, lambda: take(client, "account").name, scope="debit")
-        assert caplog.text.count("before its transaction") == 1
 
 
 @pytest.mark.parametrize("bug", [lambda _: len(None), lambda db: db.execute("select totl")])

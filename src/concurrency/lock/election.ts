@@ -18,6 +18,7 @@ import { aborted, linkSignals } from '../../core/time/abort.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { FencedLock } from '../../primitives/fence/fence.ts'
 import { BackgroundPart, type Life } from '../../primitives/worker/background.ts'
+import { Fencing } from './fencing.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
@@ -29,7 +30,7 @@ export interface ElectionSettings {
   readonly campaignDelayMs: number
 }
 
-/** One period of leadership. Pass it to `fence` to protect a write against former leaders. */
+/** One period of leadership. The transactions that are opened in it are fenced. */
 export interface Term extends FencedLock {
   /** Fires when the term ends, and always before the lock can expire at the engine. */
   readonly signal: AbortSignal
@@ -171,11 +172,10 @@ export class Candidate extends BackgroundPart {
           : life.clock.sleep(DRAIN_TIMEOUT_MS, ended.signal).catch(() => {}),
       ]),
     )
+    const { locks, settings } = this.#election
+    const work = () => new Fencing(locks[INTERNALS], lock).run(() => settings.work(term))
     try {
-      await Promise.race([
-        Promise.resolve().then(() => asApplicationWork(() => this.#election.settings.work(term))),
-        late,
-      ])
+      await Promise.race([Promise.resolve().then(() => asApplicationWork(work)), late])
     } catch (error) {
       // Node's built-in functions throw an AbortError whose `cause` is the signal's reason.
       const isAbort = signal.aborted && [error, (error as Error | undefined)?.cause].includes(signal.reason)

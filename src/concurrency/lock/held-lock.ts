@@ -12,8 +12,8 @@ export interface HeldLock extends AsyncDisposable {
   readonly ttlMs: number
   /**
    * Fires with LOCK_LOST when the lock is lost or released. If renewals fail, it fires at least a tenth of
-   * `ttlMs` before the lock can expire on the server. In a paused process the signal fires late, so protect
-   * writes with `fence`.
+   * `ttlMs` before the lock can expire on the server. In a paused process the signal fires late, so only
+   * a fence protects writes.
    */
   readonly signal: AbortSignal
   /** The time until which the holder can use the lock, on the monotonic clock. Each renewal extends it. */
@@ -21,7 +21,8 @@ export interface HeldLock extends AsyncDisposable {
   /** Returns false after the deadline, even if no timer has fired yet. */
   isHeld(): boolean
   /**
-   * Releases the lock and returns whether it was still held. Further calls return the same result.
+   * Releases the lock and returns whether it was still held. Further calls return the same result. If an exclusive lock
+   * was acquired inside a transaction, other callers get it only after that transaction has ended.
    * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE: the lock may remain held until it expires
    */
   release(): Promise<boolean>

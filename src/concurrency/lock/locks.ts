@@ -16,16 +16,19 @@ import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { DRAIN_TIMEOUT_MS, resolveDrainTimeoutMs } from '../../primitives/worker/drain.ts'
+import type { Store } from '../../store/store.ts'
 import { acquireLock } from './acquire.ts'
-import { warnOfEarlyRelease } from './early-release.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
+import { Fencing, type FencingPlace } from './fencing.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
 import { LocalQueues } from './local-queue.ts'
 import { toLockSet } from './lock-set.ts'
+import { LockUse } from './lock-use.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 import { OpenCalls, type RequestLock } from './open-calls.ts'
 import type { LockKeeper } from './renewal.ts'
+import { acquireInTransaction, enclosingKeepers } from './until-commit.ts'
 
 export interface TryAcquireOptions {
   /**
@@ -53,12 +56,14 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has
  * a higher token than the previous holders. Callers of one process are served in the order of arrival, and
  * processes take turns. If a holder is killed, its lock expires within `ttlMs`. If a holder is paused until
- * its lock has expired, it can still write afterwards. To prevent that, call `fence` in the
- * transaction that writes.
+ * its lock has expired, a fence rejects its transactions. That is automatic under `withLock`, and for a transaction
+ * in which the lock was acquired. Otherwise, call `fence`.
+ *
+ * An exclusive lock that is acquired inside a transaction lasts until that transaction has ended.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
-  readonly [INTERNALS]: { readonly log: Log }
+  readonly [INTERNALS]: { readonly log: Log } & FencingPlace
   /**
    * Waits for the exclusive lock. Several names are acquired in ascending order, so that two callers cannot
    * deadlock.
@@ -74,16 +79,16 @@ export interface Locks extends AsyncDisposable {
   /**
    * Runs `work` while this process holds the exclusive lock `name`, and releases the lock afterwards.
    *
-   * A paused process can outlive its lock. Pass `lock` to `fence` in each transaction that the lock protects.
+   * A paused process can outlive its lock. Each transaction that is opened for writing inside `work` is therefore
+   * fenced: it throws STALE_FENCE instead of committing if another holder has taken over.
    * Locks are not reentrant: if `work` asks for `name` again, it blocks until that request times out.
    *
-   * Inside a transaction, such as a handler's, the lock is released before the commit. Call `fence` before the
-   * first read there, or use a row lock instead.
+   * Inside a transaction, such as a handler's, the lock lasts until that transaction has ended, and fences it.
    * @throws LOCK_NOT_ACQUIRED if the lock is not free within `waitTimeoutMs` (default 30,000). `work` has not
    * run.
    * @example
    * ```ts
-   * await locks.withLock('invoice:42', (lock) => hf.transaction((tx) => fence(hf, tx, lock)))
+   * await locks.withLock('invoice:42', () => hf.transaction((tx) => closeInvoice(tx, 42)))
    * ```
    */
   withLock<T>(
@@ -159,7 +164,7 @@ export interface Locks extends AsyncDisposable {
   show(name: string): Promise<LockInfo | undefined>
   /**
    * Removes all current holders, or only `holder`. A removed holder's `signal` fires at its next renewal.
-   * Until then, only `fence` can stop its writes.
+   * Until then, only a fence can stop its writes.
    * @throws LOCK_ENGINE_UNAVAILABLE with outcome `unknown`, LOCK_ENGINE_UNUSABLE
    * @example
    * ```ts
@@ -222,17 +227,17 @@ const SHARED: Kind = { mode: 'shared', limit: Number.POSITIVE_INFINITY }
 
 export class EngineLocks implements Locks {
   readonly engine: LockEngine
-  readonly [INTERNALS]: { readonly log: Log }
+  readonly [INTERNALS]: { readonly log: Log } & FencingPlace
   readonly #owner: string
   readonly #keeper: LockKeeper
   readonly #queues: LocalQueues
   readonly #calls: OpenCalls
   #count = 0
 
-  constructor(engine: LockEngine, log: Log, label?: string, queues = new LocalQueues()) {
+  constructor(engine: LockEngine, log: Log, label?: string, queues = new LocalQueues(), store?: Store) {
     this.#queues = queues
     this.engine = engine
-    this[INTERNALS] = { log }
+    this[INTERNALS] = { log, engine, store }
     this.#owner = uniqueOwner(label)
     this.#keeper = { engine, log, leaseDeadlines: new LeaseDeadlines(engine.clock) }
     this.#calls = new OpenCalls(this.#keeper)
@@ -263,7 +268,7 @@ export class EngineLocks implements Locks {
     checkArguments('locks.withLock', isFunction('the work', work))
     const { ttlMs, waitTimeoutMs, signal } = resolveOptions('locks.withLock', WaitOptions, given)
     const request = this.#requester(this.#request('locks.withLock', name, EXCLUSIVE, ttlMs), waitTimeoutMs)
-    const ran = await this.#calls.run(request, signal, (lock) => work(lock as ExclusiveLock))
+    const ran = await this.#calls.run(request, signal, (lock) => this.#runFenced(lock as ExclusiveLock, work))
     if (ran === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitTimeoutMs })
     return ran.value
   }
@@ -321,6 +326,15 @@ export class EngineLocks implements Locks {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  /** If `work` succeeds without awaiting a transaction, that transaction does not rely on the lock. */
+  async #runFenced<T>(lock: ExclusiveLock, work: (lock: ExclusiveLock) => T | PromiseLike<T>): Promise<T> {
+    if (lock instanceof LockUse) return lock.fencing.run(() => work(lock))
+    const fencing = new Fencing(this[INTERNALS], lock)
+    const result = await fencing.run(() => work(lock))
+    fencing.isWaived = lock.isHeld()
+    return result
   }
 
   async #administer<T>(details: ErrorDetails<'LOCK_ENGINE_UNAVAILABLE'>, reply: Promise<T>): Promise<T> {
@@ -385,14 +399,30 @@ export class EngineLocks implements Locks {
   }
 
   #requester(request: LockRequest, waitTimeoutMs: number, observer?: LockObserver): RequestLock {
-    return (signal) => {
+    const { name, mode } = request
+    const { engine } = this
+    const acquire = (waitTimeoutMs: number, signal: AbortSignal | undefined) => {
       const options = { waitTimeoutMs, signal, observer }
       const run = () => asOwnWork(() => acquireLock(this.#keeper, this.#queues, request, options))
       // Do not trace election candidates, because their long waits would look like lock contention.
       if (observer !== undefined) return run()
-      const call = { name: request.name, mode: request.mode, engine: this.engine.name }
-      const granted = channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
-      return warnOfEarlyRelease(granted, this.#keeper.log)
+      const call = { name, mode, engine: engine.name }
+      return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
+    }
+    return (signal) => {
+      const keepers = observer === undefined ? enclosingKeepers() : []
+      if (keepers.length === 0) return acquire(waitTimeoutMs, signal)
+      return acquireInTransaction(keepers, {
+        name,
+        mode,
+        engine,
+        store: this[INTERNALS].store,
+        place: this.#queues,
+        waitTimeoutMs,
+        signal,
+        acquire,
+        onKept: (lock) => this.#calls.keep(lock),
+      })
     }
   }
 

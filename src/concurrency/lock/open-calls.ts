@@ -24,7 +24,10 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { whenAborted } from '../../core/time/abort.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { after } from '../../core/time/timer.ts'
+import type { LockUse } from './lock-use.ts'
 import type { KeptLock, LockKeeper } from './renewal.ts'
+
+type OpenLock = KeptLock | LockUse
 
 interface Call {
   /** The running `withLock` calls inside which this call was made. */
@@ -34,7 +37,7 @@ interface Call {
   /** Ends the wait for the lock. */
   readonly refusal: AbortController
   state: 'waiting' | 'running' | 'holding'
-  lock?: KeptLock
+  lock?: OpenLock
   /** True if the callback of this `withLock` call has called `close`. */
   isClosing?: boolean
   /** Created when a `close` waits for the call. */
@@ -42,7 +45,7 @@ interface Call {
 }
 
 /** Asks for a lock until `signal` aborts. Returns undefined if the lock was not free. */
-export type RequestLock = (signal: AbortSignal | undefined) => Promise<KeptLock | undefined>
+export type RequestLock = (signal: AbortSignal | undefined) => Promise<OpenLock | undefined>
 
 const callbacks = new AsyncVariable<readonly Call[]>()
 
@@ -62,7 +65,7 @@ export class OpenCalls {
   }
 
   /** Returns a lock that the caller releases. @throws LOCK_ENGINE_UNUSABLE after `close` */
-  async hold(request: RequestLock, signal: AbortSignal | undefined): Promise<KeptLock | undefined> {
+  async hold(request: RequestLock, signal: AbortSignal | undefined): Promise<OpenLock | undefined> {
     const call = this.#begin(signal)
     return this.#request(call, request, signal, 'holding')
   }
@@ -71,7 +74,7 @@ export class OpenCalls {
   async run<T>(
     request: RequestLock,
     signal: AbortSignal | undefined,
-    work: (lock: KeptLock) => T | PromiseLike<T>,
+    work: (lock: OpenLock) => T | PromiseLike<T>,
   ): Promise<{ readonly value: T } | undefined> {
     const call = this.#begin(signal)
     const lock = await this.#request(call, request, signal, 'running')
@@ -91,8 +94,16 @@ export class OpenCalls {
    * Like `hold`, but for an election candidate. A candidate always releases its own lock, so `close` never
    * does.
    */
-  async campaign(request: RequestLock, signal: AbortSignal | undefined): Promise<KeptLock | undefined> {
+  async campaign(request: RequestLock, signal: AbortSignal | undefined): Promise<OpenLock | undefined> {
     return this.#request(this.#begin(signal, new WorkerCode()), request, signal, 'holding')
+  }
+
+  /** Keeps the engine open for a lock that a transaction will release. `close` neither releases it nor waits for it. */
+  keep(lock: KeptLock): void {
+    const call = this.#begin(undefined, new WorkerCode())
+    call.lock = lock
+    call.state = 'holding'
+    lock.onEnded = () => this.#end(call)
   }
 
   async close(drainTimeoutMs: number): Promise<void> {
@@ -143,7 +154,7 @@ export class OpenCalls {
     request: RequestLock,
     signal: AbortSignal | undefined,
     next: 'holding' | 'running',
-  ): Promise<KeptLock | undefined> {
+  ): Promise<OpenLock | undefined> {
     const refusal = call.refusal.signal
     const forward = () => call.refusal.abort(signal?.reason)
     if (signal?.aborted) forward()

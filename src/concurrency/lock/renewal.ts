@@ -18,7 +18,7 @@
  * late reply to a renewal does not revive the lock. If the process is killed, the engine frees the lock
  * within `ttlMs`.
  *
- * A process can be paused between `isHeld` and a write, while another process acquires the lock. Only `fence`
+ * A process can be paused between `isHeld` and a write, while another process acquires the lock. Only a fence
  * can reject that write. The base class `LeaseDeadline`, which leases use too, implements the deadline and
  * the signal.
  */
@@ -42,7 +42,7 @@ export interface LockKeeper {
   readonly leaseDeadlines: LeaseDeadlines<KeptLock>
 }
 
-const RELEASED = 'it was released'
+export const RELEASED = 'it was released'
 
 /** A held lock. It renews itself after a third of its time to live, and retries until its deadline. */
 export class KeptLock extends LeaseDeadline implements HeldLock {
@@ -50,8 +50,6 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly mode: LockMode
   readonly holder: string
   readonly token: bigint
-  /** Called when the lock is lost, or when its release begins. */
-  onNoLongerHeld: ((isReleased: boolean) => void) | undefined
   /**
    * Called when the lock is lost, or as soon as a new request would reach the engine after this lock's
    * release. A pipelined engine need not have replied to the release by then.
@@ -95,7 +93,6 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   override end(reason: string, cause?: unknown): void {
     super.end(reason, cause)
-    this.onNoLongerHeld?.(reason === RELEASED)
     if (reason !== RELEASED && this.#releasing === undefined) this.#report()
   }
 

@@ -148,6 +148,7 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
             signal,
             mayLackTables: true,
             hasCallback: true,
+            isOfCaller: true,
           })
     } catch (error) {
       if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error

@@ -1,6 +1,7 @@
 import { isOpening } from '../../api/adapter/begin-settings.ts'
 import type { Method } from '../../store/orm/members.ts'
 import { asOwnCallback } from '../../store/orm/own-transactions.ts'
+import { runLibraryTransaction } from '../../store/transaction/library-transaction.ts'
 import { wrapOnce } from './wrap-once.ts'
 
 interface Reading {
@@ -20,7 +21,9 @@ export function watchOwnTransactions(
     const at = given.findIndex((one) => typeof one === 'function')
     if (at === -1 || isOpening()) return call(self, given)
     const reads = isReadOnly?.(self) ?? given.some(saysReadOnly)
-    return call(self, given.with(at, asOwnCallback(given[at] as Method, reads, txOf)))
+    const work = asOwnCallback(given[at] as Method, reads, txOf)
+    const open = (callback: Method) => call(self, given.with(at, callback))
+    return reads ? open(work) : runLibraryTransaction(open, work, txOf)
   })
 }
 

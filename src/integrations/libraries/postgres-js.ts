@@ -41,12 +41,20 @@ export function holdfast<Types extends Record<string, unknown>>(
   )
   const root = postgresJsOf(sql)
   guardPostgresJs(sql, root)
-  watchOwnTransactions(sql, 'begin')
   const name = 'postgres.js'
   const driver = {
     database: 'postgres',
     query: (tx: unknown, statement: AdapterStatement) => queryPostgresJs(root, tx, statement),
   } as const
+  // postgres.js rejects a transaction by itself if one of its statements has failed.
+  const find = findInCallbacks(
+    name,
+    [sql, 'begin', 'savepoint', 'begin'],
+    (tx) => sendThrough(driver, tx),
+    () => true,
+  )
+  // This must come second, so that `find` still knows the transaction when its fences are checked.
+  watchOwnTransactions(sql, 'begin')
   return connect<TransactionSql<Types>>(
     {
       ...driver,
@@ -58,13 +66,7 @@ export function holdfast<Types extends Record<string, unknown>>(
       guard: (tx, _ends, onFailure) => trackSavepoints(tx, onFailure),
       endBranch: endBranchOfPostgresJs,
       transaction: (work) => sql.begin(work),
-      // postgres.js rejects a transaction by itself if one of its statements has failed.
-      find: findInCallbacks(
-        name,
-        [sql, 'begin', 'savepoint', 'begin'],
-        (tx) => sendThrough(driver, tx),
-        () => true,
-      ),
+      find,
     },
     options,
   )

@@ -30,8 +30,9 @@ export function connectPrisma8<Tx>(client: unknown, options: AdapterOptions<Tx> 
   if (!isPgPool(pool)) throw needsSharedPool()
   watchBegins(pool)
   guardPgPool(db, pool)
-  watchOwnTransactions(db, 'transaction')
   const transactions = trackTransactions(db, pool)
+  // This must come second, so that `find` knows the transaction when its fences begin and are checked.
+  watchOwnTransactions(db, 'transaction')
   const of = (tx: object) => transactions.get(tx) ?? unknownTransaction()
   const adapter: BuiltInAdapter<object> = {
     name: 'Prisma 8',

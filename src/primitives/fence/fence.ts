@@ -11,6 +11,8 @@ import {
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
+import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
+import { enclosingLibraryTransactions } from '../../store/transaction/library-transaction.ts'
 import type { Scope } from '../../store/transaction/scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 
@@ -41,8 +43,15 @@ export interface FencedLock {
   readonly holder: string
 }
 
-/** The holders of the locks that were requested inside a transaction, and whose token has not been used yet. */
-export const unfencedHolders = sharedByCopies('unfencedHolders', () => new Set<string>())
+/** The resources whose rows each transaction has locked with `fence`. */
+const fencedResources = sharedByCopies('fencedResources', () => new WeakMap<object, Set<string>>())
+
+/** True if an open transaction of the caller has locked this row, so that a second connection would wait for it. */
+export function isFencedByCaller(resource: string): boolean {
+  return [...enclosingScopes(), ...enclosingLibraryTransactions()].some((scope) =>
+    fencedResources.get(scope)?.has(resource),
+  )
+}
 
 /** Like `checkFences`, but a rejected transaction cannot commit, even if the caller catches the error. */
 export function* checkFencesOrAbort(tx: Transaction, given: Parameters<typeof checkFences>[1]): Steps<void> {
@@ -71,17 +80,27 @@ export function* checkFences(
     return
   }
   const options = toFenceOptions('fence', given)
+  const scope = enclosingScopes().at(-1) ?? enclosingLibraryTransactions()[0]
+  if (scope)
+    fencedResources.set(scope, (fencedResources.get(scope) ?? new Set<string>()).add(options.resource))
   yield* wait(channels.fence.trace({ ...options }, () => runSteps(checkFence(tx, options))))
 }
 
 function* checkFence(tx: Transaction, options: FenceOptions): Steps<void> {
-  const { resource, token } = options
-  if (yield* tryStoreToken(tx, options)) return
+  if (!(yield* tryStoreToken(tx, options))) throw yield* staleFence(tx, options)
+}
+
+/** Returns the error for a token that the fence has rejected. */
+export function* staleFence(tx: Transaction, { resource, token }: FenceOptions): Steps<Error> {
   const [row] = yield* query<{ token: string | number | bigint }>(
     tx,
     sql`select token from ${tx.store.table('fence')} where resource = ${resource}`,
   )
-  throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(row?.token ?? token) })
+  return new HoldfastError('STALE_FENCE', {
+    resource,
+    presented: token,
+    current: BigInt(row?.token ?? token),
+  })
 }
 
 function isLockList(given: object): given is readonly FencedLock[] {
@@ -89,8 +108,8 @@ function isLockList(given: object): given is readonly FencedLock[] {
 }
 
 /**
- * Validates the lock or token that is passed to `fence` or `fencingHeader`, and records that it is used for
- * fencing. Rejects shared locks, because their tokens could lock out the exclusive holder.
+ * Validates the lock or token that is passed to `fence` or `fencingHeader`. Rejects shared locks,
+ * because their tokens could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
 export function toFenceOptions(subject: string, given: FenceOptions | FencedLock): FenceOptions {
@@ -100,9 +119,7 @@ export function toFenceOptions(subject: string, given: FenceOptions | FencedLock
       problems: ['pass a lock, or { resource, token, holder }'],
     })
   }
-  const options = resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
-  unfencedHolders.delete(options.holder)
-  return options
+  return resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
 }
 
 function ofLock(subject: string, { mode, name, token, holder }: FencedLock): FenceOptions {
@@ -132,8 +149,9 @@ function* tryStoreToken(tx: Transaction, { resource, token, holder }: FenceOptio
       insert into ${table} as stored (resource, token, holder)
       values (${resource}, ${token}, ${holder})
       on conflict (resource) do update
-      set token = excluded.token, holder = excluded.holder
+      set token = excluded.token, holder = excluded.holder, engine = null, expires_at_ms = null
       where stored.token < excluded.token
+        or stored.expires_at_ms < ${tx.store.dialect.nowMs}
         or (stored.token = excluded.token and stored.holder = excluded.holder)`,
   )
   return changed === 1

@@ -182,6 +182,11 @@ export interface Session extends Statements {
    * Implement this method only if it saves a round trip.
    */
   commitWith?(writes: readonly Statement[]): Promise<unknown>
+  /**
+   * Commits `write` in a transaction of its own, in the round trip of BEGIN and ahead of it. Call it before the first
+   * statement.
+   */
+  commitAhead?(write: Statement): void
   rollback(): Promise<void>
   /**
    * Sends a statement without effect, which restarts the server's limit on idle transactions. May do nothing

@@ -117,6 +117,7 @@ async function runAlone<T>(
     isolation: 'read-committed',
     mayLackTables,
     hasCallback,
+    isOfCaller: true,
   })
 }
 

@@ -18,6 +18,7 @@ export class DelayedBegin {
   readonly #pool: PgPoolLike
   readonly #client: PgClientLike
   readonly #control: {
+    prelude?: readonly PgStatement[]
     readonly before: string
     readonly settings: readonly string[]
     readonly after: undefined
@@ -43,14 +44,33 @@ export class DelayedBegin {
     return [this.#control.before, ...this.#control.settings].join('; ')
   }
 
+  get #unsentPrelude(): readonly PgStatement[] | undefined {
+    return this.#isSent ? undefined : this.#control.prelude
+  }
+
   get isSent(): boolean {
     return this.#isSent
+  }
+
+  /** See `Session.commitAhead`. */
+  commitAhead(write: PgStatement): void {
+    const begin = { text: 'begin isolation level read committed', values: [] }
+    this.#control.prelude = [...(this.#control.prelude ?? []), begin, write, { text: 'commit', values: [] }]
+  }
+
+  /** If the prelude fails, its transaction is open, so BEGIN counts as sent, and ROLLBACK follows. */
+  async #sendSeparately(): Promise<void> {
+    for (const statement of this.#control.prelude ?? []) {
+      this.#isSent = true
+      await this.#client.query(statement)
+    }
+    await this.#client.query(this.#text)
   }
 
   /** Sends BEGIN and the first statement, in one round trip if the driver allows it. */
   async sendWith(statement: PgStatement): Promise<PgResultLike> {
     const together = sendTogether(this.#pool, this.#client, statement, this.#control)
-    if (together === undefined) await this.#client.query(this.#text)
+    if (together === undefined) await this.#sendSeparately()
     this.#isSent = true
     return together ?? this.#client.query(statement)
   }
@@ -92,7 +112,7 @@ export class DelayedBegin {
     )
     this.#isSent = together !== undefined
     return together?.catch(async (error: Error) => {
-      if (!hasBegun) await this.#client.query(this.#text).catch(() => onNotBegun(error))
+      if (!hasBegun) await this.#sendSeparately().catch(() => onNotBegun(error))
       throw error
     })
   }
@@ -103,7 +123,13 @@ export class DelayedBegin {
    */
   sendAll(statements: readonly PgStatement[]): Promise<PgResultLike[]> | undefined {
     const before = this.#isSent ? undefined : this.#control.before
-    const control = { ...this.#control, before, ahead: statements.slice(0, -1), returnsAll: true }
+    const control = {
+      ...this.#control,
+      prelude: this.#unsentPrelude,
+      before,
+      ahead: statements.slice(0, -1),
+      returnsAll: true,
+    }
     const together = sendTogether(this.#pool, this.#client, statements.at(-1) as PgStatement, control)
     if (together !== undefined) this.#isSent = true
     return together?.then((results) => [results].flat())
@@ -111,7 +137,7 @@ export class DelayedBegin {
 
   /** Sends only BEGIN. This is needed if the application sends the first statement through its library. */
   async sendAlone(): Promise<void> {
-    if (!this.#isSent) await this.#client.query(this.#text)
+    if (!this.#isSent) await this.#sendSeparately()
     this.#isSent = true
   }
 
@@ -125,6 +151,7 @@ export class DelayedBegin {
     onProgress?: OnProgress,
   ): Promise<PgResultLike> | undefined {
     const control = {
+      prelude: this.#unsentPrelude,
       before: this.#isSent ? undefined : this.#control.before,
       ahead: statements.slice(0, -1),
       after,

@@ -113,13 +113,9 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     }
 
     override prepare(connection: PgConnection): void {
-      const { before, settings = [], ahead = [] } = this[PIPELINED_CONTROL]
+      const { prelude = [], before, settings = [], ahead = [] } = this[PIPELINED_CONTROL]
       const open: Omit<PipelinedWrite, 'values'>[] = []
-      for (const text of before === undefined ? [] : [before, ...settings]) {
-        send(connection, text)
-        open.push({ text })
-      }
-      for (const { name = '', text, values } of ahead) {
+      const sendWrite = ({ name = '', text, values }: PipelinedWrite): void => {
         const write = new Query(text, values)
         // If a statement that is not prepared yet occurs twice in one round trip, leave the duplicate
         // unnamed. Older versions of pg would otherwise prepare the same name twice.
@@ -129,6 +125,12 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
         write.prepare(connection)
         open.push(write)
       }
+      for (const write of prelude) sendWrite(write)
+      for (const text of before === undefined ? [] : [before, ...settings]) {
+        send(connection, text)
+        open.push({ text })
+      }
+      for (const write of ahead) sendWrite(write)
       super.prepare(connection)
       open.push({ name: this.name, text: this.text })
       this.#open = open

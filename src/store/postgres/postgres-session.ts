@@ -176,6 +176,10 @@ export class PostgresSession extends PostgresStatements implements Session {
       await this.run({ text: 'show transaction_isolation', values: [], prepare: false })
   }
 
+  commitAhead(write: Statement): void {
+    this.#begin.commitAhead(this.named(write))
+  }
+
   commitWith(writes: readonly Statement[]): Promise<void> {
     this.#committing = this.#writeAndCommit(writes)
     return this.#committing

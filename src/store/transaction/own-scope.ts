@@ -6,7 +6,9 @@ import type { Membership, Session } from '../engine/engine.ts'
 import { isReadOnly } from '../engine/server-refusal.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { Rerun } from '../rerun.ts'
+import type { Isolation } from '../sql/dialect.ts'
 import type { BegunTransaction, Flush, Store } from '../store.ts'
+import type { Guard } from './guard.ts'
 import { lateUndoError } from './late-undo.ts'
 import { Scope } from './scope.ts'
 
@@ -18,6 +20,11 @@ export class OwnScope extends Scope implements ClientOwner {
   /** Set on the outermost scope. */
   writeLock: WriteLock | undefined
   rerun: Rerun | undefined
+  /** Set on the outermost scope of a transaction that may write. They run after COMMIT or ROLLBACK, and never reject. */
+  atEnd: (() => Promise<void>)[] | undefined
+  /** Set on the outermost scope. */
+  guards: Guard<OwnScope>[] | undefined
+  isolation: Isolation | undefined
   readonly #session: Session
   readonly #deadline: Deadline
   readonly #depth: number
@@ -36,6 +43,25 @@ export class OwnScope extends Scope implements ClientOwner {
 
   get signal(): AbortSignal {
     return this.#deadline.signal
+  }
+
+  /** The scope that accepts statements now: this one, or that of its open nested transaction. */
+  get innermost(): OwnScope {
+    return this.#inner === undefined || this.#inner.hasEnded ? this : this.#inner.innermost
+  }
+
+  /** True if the transaction cannot see what others commit after its first statement. */
+  get hasOneSnapshot(): boolean {
+    const { dialect, schemaCheck } = this.store
+    if (dialect.singleWriter) return false
+    return this.isolation === undefined
+      ? schemaCheck.hasOneSnapshot === true
+      : this.isolation !== 'read-committed'
+  }
+
+  /** Runs `atEnd`. Returns undefined if there is nothing to wait for. */
+  runAtEnd(): Promise<unknown> | undefined {
+    return this.atEnd?.length ? Promise.all(this.atEnd.splice(0).map((run) => run())) : undefined
   }
 
   /** Returns a guarded view of the connection, on which a database library runs its statements. */

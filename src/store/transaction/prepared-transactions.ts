@@ -14,6 +14,7 @@ import type {
 } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { awaitReply } from './await-reply.ts'
+import { checkGuards, explainByGuards, guardsOf, prepareGuards } from './guards.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
 import { toStatement } from './to-statement.ts'
@@ -66,13 +67,19 @@ async function runPrepared<T>(
     () => withoutFrames(() => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs })),
     signal,
   )
+  const guards = guardsOf(context.store, given)
+  let opened: OwnScope | undefined
   try {
+    if (guards !== undefined) await deadline.race(prepareGuards(guards, context.engine))
     const { session, scope, result } = await runCallback(
       context,
       { mode: given, attempt: 1, deadline },
-      async (tx) => {
+      async (tx, session) => {
+        opened = Object.assign(tx, { isolation: given.isolation, guards, atEnd: [] })
+        for (const guard of guards ?? []) await guard.begin(tx, session)
         const result = await work(tx)
         await tx.runWrites(await tx.flush())
+        if (tx.guards !== undefined) await tx.runWrites(await checkGuards(tx))
         return result
       },
     )
@@ -81,6 +88,9 @@ async function runPrepared<T>(
       throw error === deadline.reason ? asUnanswered(error, context.store, 'prepare') : error
     })
     return preparedWork({ gid, session, scope, result, lastRows })
+  } catch (error) {
+    await opened?.runAtEnd()
+    throw explainByGuards(error, opened)
   } finally {
     deadline.clear()
   }
@@ -135,7 +145,9 @@ function preparedWork<T>({
       const isForeign = isHoldfastError(error, 'STATEMENT_FAILED') && error.details.sqlState === '42501'
       session.release(!isForeign)
       if (!isForeign || scope.store.prepared === undefined) throw error
-      return scope.store.prepared[how](gid, { timeoutMs: END_WAIT_MS })
+      return await scope.store.prepared[how](gid, { timeoutMs: END_WAIT_MS })
+    } finally {
+      await scope.runAtEnd()
     }
   }
   return {
@@ -149,7 +161,10 @@ function preparedWork<T>({
       return ended
     },
     rollback: () => end('rollback'),
-    leave: () => session.release(false),
+    leave() {
+      session.release(false)
+      void scope.runAtEnd()
+    },
   }
 }
 

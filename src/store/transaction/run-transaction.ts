@@ -25,6 +25,7 @@ import { Rerun } from '../rerun.ts'
 import type { TransactionOptions } from '../store.ts'
 import { runHooks } from './after-commit.ts'
 import { commitTransaction } from './commit.ts'
+import { checkGuards, explainByGuards, guardsOf, prepareGuards } from './guards.ts'
 import { showToWatcher } from './lock-watch.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext, type UncommittedTransaction } from './run-callback.ts'
@@ -156,6 +157,9 @@ async function runOnce<T>(
   let writes: readonly Statement[] = []
   const writeLock = new WriteLock()
   const { store } = context
+  const guards = guardsOf(store, mode)
+  if (guards !== undefined) await deadline.race(prepareGuards(guards, context.engine))
+  let opened: OwnScope | undefined
   if (store.dialect.singleWriter) showToWatcher({ store, options: mode, deadline, writeLock })
   let ended: UncommittedTransaction<T>
   try {
@@ -163,10 +167,13 @@ async function runOnce<T>(
     await commitTransaction(ended.session, { writes, alone, readOnly, deadline })
   } catch (error) {
     writeLock.end(false)
-    throw error
+    await opened?.runAtEnd()
+    throw explainByGuards(error, opened)
   }
   writeLock.end(true)
   const { scope, result } = ended
+  if (scope.guards !== undefined) for (const guard of scope.guards) guard.committed()
+  if (scope.atEnd?.length) await scope.runAtEnd()
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 
@@ -175,9 +182,15 @@ async function runOnce<T>(
     if (alone && !readOnly) await failpoint('store.commit.before')
     if (!mode.mayLackTables && needsSchemaCheck(context, mode)) await runSteps(checkSchemaVersion(tx))
     tx.rerun = rerun
+    tx.isolation = mode.isolation
+    tx.guards = guards
+    if (!readOnly) tx.atEnd = []
+    opened = tx
+    if (guards !== undefined) for (const guard of guards) await guard.begin(tx, session)
     const result = await work(tx, attempt)
-    const queued = await tx.flush()
+    let queued = await tx.flush()
     if (rerun?.reason !== undefined) throw rerun.reason
+    if (tx.guards !== undefined) queued = [...queued, ...(await checkGuards(tx))]
     if (session.commitWith !== undefined) writes = queued
     else if (queued.length > 0) await tx.runWrites(queued)
     return result

@@ -71,13 +71,17 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
         ${onPostgres(HAS_CITUS)} as has_citus,
         ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
         ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies,
-        ${onPostgres("current_setting('application_name')")} as application_name
+        ${onPostgres("current_setting('application_name')")} as application_name,
+        ${onPostgres("current_setting('default_transaction_isolation')")} as isolation,
+        ${onPostgres(fencingRoleSql(tx.store))} as fencing_role
       from ${tx.store.table('schema')}`,
   )
   tx.store.schemaCheck.hasCitus = Boolean(row?.has_citus)
   tx.store.schemaCheck.sessionIdleLimitMs = Number(row?.idle_limit_ms ?? 0)
   tx.store.schemaCheck.canLimitReplies = Boolean(row?.can_limit_replies)
   tx.store.schemaCheck.applicationName = String(row?.application_name ?? '')
+  tx.store.schemaCheck.hasOneSnapshot = /^(repeatable|serializable)/.test(String(row?.isolation))
+  tx.store.schemaCheck.fencingRole = (row?.fencing_role ?? undefined) as string | undefined
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   if (row === undefined && (yield* hidesRows(tx))) return { found, needed, state, isHidden: true }
@@ -110,6 +114,13 @@ export function isPrereleaseSql(store: Store): string {
     where attrelid = (select c.oid from ${tablesOf(store)} and c.relname = ${lease})) as columns`
       : `pragma_table_info(${lease})`
   return `(select count(*) > 0 and count(*) filter (where name = 'vacated_at_ms') = 0 from ${columns})`
+}
+
+/** Selects the current role, or null if this session cannot write fences. */
+function fencingRoleSql(store: Store): string {
+  return `(select current_user::text from ${tablesOf(store)} and c.relname = ${literal(store.tableName('fence'))}
+    and has_table_privilege(c.oid, 'update') and not pg_is_in_recovery()
+    and current_setting('default_transaction_read_only') = 'off')`
 }
 
 function* hidesRows(tx: Transaction): Steps<boolean> {

@@ -62,7 +62,7 @@ export function workHandle<Output>(
       checkAlone(subject, store, hf)
       return reportToAttempt(
         store,
-        store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' }),
+        store.transaction((tx) => apply(tx, work), { isolation: 'read-committed', isOfCaller: true }),
         () => [identity],
       )
     }

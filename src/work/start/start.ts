@@ -10,6 +10,7 @@ import { readOnPrimary } from '../../store/on-primary.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { guardsOf } from '../../store/transaction/guards.ts'
 import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { noteRepeatableCall, reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
@@ -270,7 +271,7 @@ function hasKey({ debounce, uniqueKey }: NewItem): boolean {
  * The options of a transaction that only starts items. At a higher isolation level, concurrent starts of one
  * id or key would fail with serialization errors.
  */
-const OWN_TRANSACTION = { isolation: 'read-committed' } as const
+const OWN_TRANSACTION = { isOfCaller: true, isolation: 'read-committed' } as const
 
 /**
  * The transactions that have assigned an item to a runner in this process. Only the first start of a
@@ -313,7 +314,9 @@ export async function startAlone(
 }
 
 async function commitStart(store: Store, row: NewItem): Promise<Started> {
-  for (const runner of hasKey(row) || isShortLived(row) ? [] : runnersOf(store)) {
+  // The journal commits many starts together, so a lock cannot fence one of them.
+  const isGuarded = guardsOf(store, OWN_TRANSACTION)?.length
+  for (const runner of hasKey(row) || isShortLived(row) || isGuarded ? [] : runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
     const outcome = await runner.startWork(row, guard)

@@ -37,7 +37,8 @@ it.each<[string, string, (sides: Import) => Promise<unknown>]>([
   [
     'a text that PostgreSQL cannot store',
     'NUL',
-    ({ file }) => file.query("insert into holdfast_fence values ('a', 1, 'b' || char(0))"),
+    ({ file }) =>
+      file.query("insert into holdfast_fence (resource, token, holder) values ('a', 1, 'b' || char(0))"),
   ],
 ])('store import rejects %s, and changes neither database', async (_, text, spoil) => {
   const sides = await prepareImport()
@@ -163,7 +164,9 @@ it('store import limits the rows and bytes of each batch, and skips no row whose
   await file.query(
     `${upTo(5_000)} insert into holdfast_queue_pending select 7, ${2n ** 62n} + i, 0, i % 3 from n`,
   )
-  await file.query(`${upTo(4)} insert into holdfast_fence select i, i, hex(zeroblob(600000)) from n`)
+  await file.query(
+    `${upTo(4)} insert into holdfast_fence (resource, token, holder) select i, i, hex(zeroblob(600000)) from n`,
+  )
   const pages = failpoints.arm('store.import.copying', () => {})
   onTestFinished(() => pages.disarm())
   expect((await run()).json().tables).toMatchObject({ holdfast_queue_pending: 5_000, holdfast_fence: 4 })

@@ -28,7 +28,7 @@ export function expectToReadNext(output: string, file: string): void {
   expect(existsSync(join(root, file)), file).toBe(true)
 }
 
-/** Runs the example `locks`, and checks the end of its four scenes. */
+/** Runs the example `locks`, and checks the end of its three scenes. */
 export async function expectFencingToHold(options: readonly string[]): Promise<void> {
   const { code, stdout, stderr } = await runExample(['locks', ...options])
   expect([code, stderr], stdout).toEqual([0, ''])
@@ -36,7 +36,7 @@ export async function expectFencingToHold(options: readonly string[]): Promise<v
   const kept = ['ada tries to write 110, and is rejected: STALE_FENCE', 'The balance is 150']
   expect(stdout.match(/^A \w+ with.*|ada (adds|tries).*|The balance is \d+/gm)).toEqual([
     ...['A lock without fencing', ...lost, 'A lock with fencing', ...kept],
-    ...['A leader without fencing', ...lost, 'A leader with fencing', ...kept],
+    ...['A leader with fencing', ...kept],
   ])
   expectToReadNext(stdout, 'examples/locks/holder.ts')
 }

@@ -2,24 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Protocol
-
 from ._checks import check, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
-from ._early_release import note_fenced
+from ._fence_row import FencedLock, store_token
 from ._schema import begin_write
-from .errors import StaleFenceError
-
-
-class FencedLock(Protocol):
-    """A held lock, or any object with the same attributes."""
-
-    @property
-    def name(self) -> str: ...
-    @property
-    def token(self) -> int: ...
-    @property
-    def holder(self) -> str: ...
 
 
 async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAULT_SCHEMA) -> None:
@@ -32,28 +18,5 @@ async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAUL
     check("check_fence", hasattr(lock, "token") or "pass the lock of `with client.lock(name) as lock`")
     resource, token, holder = lock.name, lock.token, lock.holder
     check("check_fence", is_name("name", resource, 500), is_count("token", token), is_name("holder", holder))
-    note_fenced(holder)
     await begin_write(db, "check_fence", schema)
-    table = db.table(schema, "fence")
-    # Update the row even if it already has this token. The update locks the row, so the lock's next holder
-    # must wait for this transaction.
-    if await db.run(
-        f"insert into {table} as present (resource, token, holder) values (?, ?, ?)"
-        " on conflict (resource) do update set token = excluded.token, holder = excluded.holder"
-        " where present.token < excluded.token"
-        " or (present.token = excluded.token and present.holder = excluded.holder) returning token",
-        resource,
-        token,
-        holder,
-    ):
-        return
-    [(current,)] = await db.run(f"select token from {table} where resource = ?", resource)
-    if db.is_postgres:
-        await db.abort()
-    stale = f"is stale, because the resource has accepted the newer token {current}"
-    reason = "belongs to another holder" if current == token else stale
-    raise StaleFenceError(
-        f'fencing token {token} of "{resource}" {reason}'
-        ' (if new lock holders also get this error, see "holdfast fences reset")',
-        details={"resource": resource, "presented": token, "current": current},
-    )
+    await store_token(db, schema, lock, expires=False)

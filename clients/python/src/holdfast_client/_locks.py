@@ -18,7 +18,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 from ._calls import DURATION_MAX_MS, Calls, ms_until
 from ._checks import check, is_count, is_name
 from ._coroutines import finish, run_blocking
-from ._early_release import note_acquired, note_released
+from ._until_commit import current_work
 from .errors import HoldfastError, LockLostError, LockNotAcquiredError, Outcome
 
 P = ParamSpec("P")
@@ -30,7 +30,7 @@ _RESERVE = 0.1
 
 
 class Lock:
-    """A held lock. Pass it to `check_fence` in each transaction that it protects."""
+    """A held lock. Pass it to `check_fence` in each transaction that begins under it."""
 
     def __init__(self, calls: Calls, held: Any, sent_at: float) -> None:
         self.name: str = held.name
@@ -92,7 +92,6 @@ class Lock:
         """Releases the lock. Returns whether it was held until now."""
         if self._pid != os.getpid():
             return True  # a forked child must not release the lock of its parent
-        note_released(self.holder, self.name)
         was_held, self._is_leaving = self.is_held(), True
         self._ended.set()
         if self._task is not None:
@@ -128,6 +127,9 @@ class _Guard:
 
     async def _enter(self, caller: object) -> Lock:
         deadline = time.monotonic() + self._wait_seconds
+        work = current_work(self._calls.connections.is_async)
+        wait_ms = None if self._wait_seconds == math.inf else round(self._wait_seconds * 1_000)
+        must_fence = work is not None and await work.wait_for_turn(self._name, wait_ms)
         while True:
             is_last = deadline - time.monotonic() <= DURATION_MAX_MS / 1_000
             try:
@@ -140,7 +142,12 @@ class _Guard:
             await lock._leave()
             raise lock._lost("not-applied")
         lock._start()
-        note_acquired(lock.holder)
+        try:
+            if work is not None and must_fence:
+                await work.fence(lock)
+        except BaseException:
+            await lock._leave()
+            raise
         self._entered.append((caller, lock))
         return lock
 

@@ -18,6 +18,7 @@ _checked: set[object] = set()
 
 
 async def begin_write(db: Database, subject: str, schema: str) -> None:
+    db.schema = schema
     await db.join(subject)
     await check_version(db, schema)
 

@@ -4,7 +4,11 @@ import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import type { OpenListenClient } from '../../../store/listener.ts'
 import { type Listening, listen, notify } from '../../../store/notifications.ts'
-import { isBlockedByCaller, refuseIfBlockedByCaller } from '../../../store/orm/blocked-by-caller.ts'
+import {
+  isBlockedByCaller,
+  refuseIfBlockedByCaller,
+  unlessPoolerIsFull,
+} from '../../../store/orm/blocked-by-caller.ts'
 import { MOVED_MESSAGE } from '../../../store/sql/sealed.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -242,11 +246,11 @@ class StoreEngine implements LockEngine {
   }
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
-    return readHeldLocks(this.#store, limit)
+    return this.#read('locks.list', limit, isListed(this.#store))
   }
 
   async show(name: string): Promise<LockInfo | undefined> {
-    const [info] = await readHeldLocks(this.#store, 1, sql`name = ${name}`)
+    const [info] = await this.#read('locks.show', 1, sql`name = ${name}`)
     return info
   }
 
@@ -267,6 +271,13 @@ class StoreEngine implements LockEngine {
     const listener = this.#listener
     this.#listener = undefined
     await listener?.stop()
+  }
+
+  /** Runs with priority, because the caller may be in a transaction, and such callers may have filled the pool. */
+  async #read(subject: string, limit: number, where: Sql): Promise<LockInfo[]> {
+    const statement = readStatement(this.#store, where, limit)
+    const reading = this.#store.autocommit<ListedRow>(statement, { ...URGENT, readOnly: true })
+    return describeRows(await unlessPoolerIsFull(subject, reading))
   }
 
   /** Runs with priority, because transactions that wait for this lock may have filled the pool. */
@@ -302,9 +313,12 @@ export async function readHeldLocks(
   limit: number,
   where: Sql = isListed(store),
 ): Promise<LockInfo[]> {
-  const rows = await store.read<LockRow & { name: string; elapsed_ms: string | number }>(
-    readStatement(store, where, limit),
-  )
+  return describeRows(await store.read<ListedRow>(readStatement(store, where, limit)))
+}
+
+type ListedRow = LockRow & { name: string; elapsed_ms: string | number }
+
+function describeRows(rows: readonly ListedRow[]): LockInfo[] {
   return rows
     .map((row) => describeQueue(row.name, queueOf(row, Number(row.elapsed_ms))))
     .filter((info) => info.holders.length > 0)

@@ -1,8 +1,8 @@
 /** On SQLite, some libraries lend Holdfast their own connection. It must be as safe as those that Holdfast opens. */
 import { rmSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { internalsOf } from '../../../src/api/internals.ts'
-import { connect, createTables, freshPlace, setups } from './setups.ts'
+import { internalsOf } from '../../../../src/api/internals.ts'
+import { connect, createTables, freshPlace, setups } from '../setups.ts'
 
 describe.each(setups.filter(({ driver }) => driver === 'sqlite'))('$version $name', (setup) => {
   it('commits with synchronous = FULL, even if the application has set NORMAL', async () => {

@@ -1,0 +1,75 @@
+/** A lock protects a transaction with every library, whoever opens that transaction. */
+import { createLocks } from 'holdfast/lock'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { Foreign } from '#support/foreign'
+import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
+import type { Work } from '../libraries.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
+
+const STALE = { code: 'STALE_FENCE' }
+
+describe.each(setups)('$version $name on $driver', (setup) => {
+  let place: Awaited<ReturnType<typeof freshPlace>>
+  let on: Connected
+  let locks: ReturnType<typeof createLocks>
+  let ids = 0
+
+  beforeAll(async () => {
+    place = await freshPlace(setup)
+    on = await connect(setup, place.at, 4)
+    await createTables(on)
+    locks = createLocks(on.hf)
+  })
+  afterAll(async () => {
+    await on[Symbol.asyncDispose]()
+    await place[Symbol.asyncDispose]()
+  })
+
+  const insert = (tx: Foreign) => on.db.insert(tx, ++ids)
+  const count = async () => (await on.read('select 1 as one from item')).length
+  const replace = (name: string) =>
+    inEmptyContext(async () => {
+      await locks.forceRelease(name)
+      await locks.withLock(name, () => on.hf.transaction(() => {}))
+    })
+
+  // Holdfast cannot see the transactions of a library that it does not know, or that has no callback for them.
+  describe.each(/^(custom|pg)$/.test(setup.name) ? ['Holdfast'] : ['Holdfast', 'the application'])(
+    'opened by %s',
+    (opener) => {
+      const open = async (work: Work) =>
+        opener === 'Holdfast' ? on.hf.transaction(work) : on.db.transaction(work)
+
+      it('rejects a holder that was replaced', async () => {
+        const before = await count()
+        await locks.withLock('around', async () => {
+          await open(insert)
+          await replace('around')
+          await expect(open(insert)).rejects.toMatchObject(STALE)
+        })
+        expect(await count()).toBe(before + 1)
+      })
+
+      // Other databases run one transaction at a time, so the lock must be acquired before it.
+      if (!hasServer(setup)) return
+
+      it('keeps a lock until the commit', async () => {
+        await open(async (tx) => {
+          for (const _ of [1, 2]) await locks.withLock('inside', async () => insert(tx))
+          expect((await locks.show('inside'))?.holders).toHaveLength(1)
+        })
+        await expect.poll(() => locks.show('inside')).toBeUndefined()
+      })
+
+      it('does not commit if a lock that it has acquired is taken over', async () => {
+        const before = await count()
+        const late = open(async (tx) => {
+          await locks.withLock('inside', async () => insert(tx))
+          await replace('inside')
+        })
+        await expect(late).rejects.toMatchObject(STALE)
+        expect(await count()).toBe(before)
+      })
+    },
+  )
+})
