@@ -4,6 +4,7 @@ import { type Clock, systemClock } from '../core/time/clock.ts'
 import type { Deadline } from './engine/deadline.ts'
 import type { Engine } from './engine/engine.ts'
 import { ENGINE } from './orm/engine-of.ts'
+import { isInOwnCallback } from './orm/own-transactions.ts'
 import { type Sql, sql } from './sql/sql.ts'
 import { TABLE_PREFIX } from './sql/table-prefix.ts'
 import type { Store } from './store.ts'
@@ -51,13 +52,19 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
     },
     tableName: (name) => TABLE_PREFIX + name,
 
-    transaction: (work, given = {}) => runTransaction(context, work, urgentIfNested(given)),
+    transaction: (work, given = {}) =>
+      runTransaction(context, work, urgentIfNested(given, isInOwnTransaction)),
 
     read: (statement, values) =>
-      runTransaction(context, (tx) => tx.query(statement, values), urgentIfNested({ readOnly: true }), true),
+      runTransaction(
+        context,
+        (tx) => tx.query(statement, values),
+        urgentIfNested({ readOnly: true }, isInOwnTransaction),
+        true,
+      ),
 
     autocommit: (statement, given = {}) =>
-      autocommit(context, (tx) => tx.query(statement), urgentIfNested(given)),
+      autocommit(context, (tx) => tx.query(statement), urgentIfNested(given, isInOwnTransaction)),
     autocommitExecute: (statement, given = {}) => autocommit(context, (tx) => tx.execute(statement), given),
 
     query: (statement, values) => store.transaction((tx) => tx.query(statement, values)),
@@ -78,4 +85,9 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
   function close(): Promise<void> {
     return engine.close()
   }
+}
+
+/** The application's own transaction holds a connection too, whichever database it is on. */
+function isInOwnTransaction(): boolean {
+  return isInOwnCallback(() => true)
 }

@@ -122,6 +122,8 @@ export interface BuiltInAdapter<Tx>
    * transaction that the library opens.
    */
   watchPool?(): void | Promise<void>
+  /** Runs a statement outside any transaction, and returns its rows. library-file.ts needs it on SQLite. */
+  queryRoot?(text: string): PromiseLike<unknown>
   /** True if a callback can send SQL that Holdfast does not see. */
   readonly hidesSql?: boolean
   /** True if the library stores UTC in columns that have no time zone. */

@@ -12,28 +12,25 @@ import {
 } from '../../store/sqlite/open-files.ts'
 import { deletedWalError } from '../../store/sqlite/sqlite-wal.ts'
 import type { BuiltInAdapter } from './adapter.ts'
-import { sendThrough } from './send-through.ts'
 
 const files = new WeakMap<object, LibraryFile>()
 
-/** Returns undefined unless the library uses SQLite. The application's own adapter can only query a transaction. */
+/** Returns undefined unless the library lends its own SQLite connection. */
 export function fileOf<Tx>(adapter: BuiltInAdapter<Tx>): LibraryFile | undefined {
-  const isOwnAdapter = typeof Object(adapter.root).isTransaction === 'function'
-  if (adapter.database !== 'sqlite' || isOwnAdapter) return undefined
-  const send = sendThrough(adapter as Required<BuiltInAdapter<Tx>>, adapter.root as Tx)
-  const file =
-    files.get(adapter) ?? new LibraryFile(async (text) => (await send({ text, values: [] })).rows ?? [])
+  const { database, queryRoot } = adapter
+  if (database !== 'sqlite' || queryRoot === undefined) return undefined
+  const file = files.get(adapter) ?? new LibraryFile(queryRoot)
   files.set(adapter, file)
   return file
 }
 
-export class LibraryFile {
-  readonly #query: (text: string) => Promise<readonly unknown[]>
+class LibraryFile {
+  readonly #query: (text: string) => PromiseLike<unknown>
   #isPrepared = false
   #file: { readonly path: string; readonly second: SecondLibrary } | undefined
   #log: Stats | undefined
 
-  constructor(query: (text: string) => Promise<readonly unknown[]>) {
+  constructor(query: (text: string) => PromiseLike<unknown>) {
     this.#query = query
   }
 
@@ -42,15 +39,15 @@ export class LibraryFile {
     if (this.#isPrepared) return
     try {
       // The first read creates the log.
-      const [row] = await this.#query(`
-        select file, synchronous < 2 as is_weak, (select count(*) from sqlite_master) as objects
+      const rows = await this.#query(`
+        select file, synchronous < 2 as weak, (select count(*) from sqlite_master) as objects
         from pragma_database_list, pragma_synchronous
         where name = 'main'`)
-      const { file, is_weak: isWeak } = Object(row)
+      const { file, weak } = Object(rows)[0] ?? {}
       const path = String(file ?? '')
       if (path !== '') this.#file ??= { path, second: new SecondLibrary(path) }
       this.#log ??= this.#currentLog()
-      if (path !== '' && Number(isWeak) === 1) await this.#query('pragma synchronous = full')
+      if (path !== '' && Number(weak) === 1) await this.#query('pragma synchronous = full')
       this.#isPrepared = true
     } catch {
       // The file is busy, or the application has a transaction open. The next transaction tries again.

@@ -45,6 +45,7 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
       watchPool: () => extendBeginOnKnexPool(knex.client.pool),
       transaction: (work) => knex.transaction(work),
       query: queryKnex,
+      queryRoot: (text) => knex.raw(text),
       clientOf: (trx) => trx.client.acquireConnection(),
       handleOf: (tx) => tx,
       find: (tx: Partial<Knex.Transaction>) =>

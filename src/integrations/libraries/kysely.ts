@@ -58,6 +58,7 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
       transaction: (work) => withHiddenClient(options?.pool, work, (run) => db.transaction().execute(run)),
       clientOf: hiddenClient,
       query: (tx, statement) => queryKysely(tx as KyselyHandle, statement),
+      queryRoot: async (text) => (await queryKysely(root, { text, values: [], returnsRows: true })).rows,
       guard: (tx, ends) => guardKysely(tx as KyselyHandle, ends) as Tx,
       find: (tx: Partial<KyselyHandle>) =>
         tx.getExecutor?.().adapter === adapter ? ofKysely(tx as KyselyHandle, database) : undefined,

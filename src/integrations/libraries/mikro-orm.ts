@@ -32,6 +32,7 @@ interface Manager extends ManagerWithEntities {
     getSchemaHelper(): { disableForeignKeysSQL?(): string } | undefined
   }
   getConnection(): {
+    execute(text: string): Promise<unknown>
     getNativeClient?(): unknown
     /** MikroORM 7 has these two methods. */
     initClient?(): Promise<void>
@@ -132,6 +133,7 @@ export function holdfast<Em extends { transactional: unknown }>(
       const trx = contextOf(em)
       return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)
     },
+    queryRoot: (text) => root.getConnection().execute(text),
     handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
     async flush(em) {
       await em.flush()

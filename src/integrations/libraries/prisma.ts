@@ -104,6 +104,7 @@ export function holdfast<Client extends PrismaClient>(
       ),
     clientOf: hiddenClient,
     query: queryPrisma,
+    queryRoot: (text) => root.$queryRawUnsafe(text),
     hidesSql: true,
     writesUtc: true,
     endBranch: endBranchOfPrisma,

@@ -26,8 +26,12 @@ export function mayJoin(
 }
 
 /** Makes one of Holdfast's reads urgent if its caller has an open transaction, on any store, because stores can share a pool. */
-export function urgentIfNested(options: TransactionOptions): TransactionOptions {
-  const isNested = options.readOnly && !options.application && enclosingScopes().length > 0
+export function urgentIfNested(
+  options: TransactionOptions,
+  isInOwnTransaction: () => boolean,
+): TransactionOptions {
+  const isNested =
+    options.readOnly && !options.application && (enclosingScopes().length > 0 || isInOwnTransaction())
   return isNested ? { ...options, urgent: true } : options
 }
 

@@ -297,5 +297,5 @@ it('reports a deleted log in its health, and leaves its jobs, sagas and events t
     await hf.close()`,
     { 'other.mjs': other },
   )
-  expect(result).toEqual({ output: ['waiting true', 'warns of libsql node:sqlite'], stored: 3 })
+  expect(result).toEqual({ output: ['waiting true'], stored: 3 })
 })
