@@ -3,7 +3,7 @@
  * database, not as in an ORM.
  */
 
-import { checkDates } from '../concurrency/optimistic/ambiguous-dates.ts'
+import { noteDriverDates, withStoredDates } from '../concurrency/optimistic/ambiguous-dates.ts'
 import {
   type MergeOptions,
   mergeVersioned as mergeIn,
@@ -47,7 +47,6 @@ const OWN_TABLES = { mayLackTables: true }
  *
  * @throws ROW_LOCKED with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
  * @throws PAYLOAD_INVALID if a row does not fit `schema`
- * @throws CONFIG_INVALID for a Date that `updateVersioned` would reject too, because it could select the wrong row
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks
  * @example
  * ```ts
@@ -67,11 +66,15 @@ export function lockRows<Tx, Schema extends RowSchema = undefined>(
   where: Where,
   options?: LockRowsOptions<Schema>,
 ): Promise<RowOf<Schema>[]> {
-  const values = where instanceof Sql ? [] : Object.entries(where ?? {})
   function lock(open: Transaction) {
-    const checked = runSteps(checkDates('lockRows', open, { table }, values))
-    const run = () => open.lockRows(table, where, options)
-    return checked instanceof Promise ? checked.then(run) : run()
+    async function run(filter: Where) {
+      const rows = await open.lockRows(table, filter, options)
+      return rows.map((row) => noteDriverDates(open, row))
+    }
+    if (!where || where instanceof Sql) return run(where)
+    // Without an ambiguous Date, the statement keeps its place among the caller's other statements.
+    const stored = runSteps(withStoredDates(open, { table }, where))
+    return stored instanceof Promise ? stored.then(run) : run(stored)
   }
   return inTransactionOf('lockRows', hf, tx, lock, OWN_TABLES)
 }

@@ -2,6 +2,7 @@ import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
+import { FENCE_RETENTION_MS } from '../../primitives/fence/fence-statements.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
@@ -24,6 +25,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   lease: { key: ['scope', 'name'], past: ['vacated_at_ms'], near: ['until_ms'], ttl: 'ttl_ms' },
   heartbeat: { key: ['id'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
+  fence: { key: ['resource'], near: ['expires_at_ms'] },
   idempotency_record: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
   outbox: { key: ['message_id'], past: ['published_at_ms'] },
   outbox_later: { key: ['message_id'], past: ['published_at_ms'] },
@@ -93,7 +95,10 @@ function readFutureRows(
 ): Promise<readonly Row[]> {
   const now = sql`(select ${store.dialect.nowMs})`
   const columns = [...key, ...past, ...near].map((column) => sql.ident(column))
-  const nearMs = ttl === undefined ? sql`${NEAR_MS}` : sql`${sql.ident(ttl)} + ${CLOCK_TOLERANCE_MS}`
+  const nearMs =
+    ttl === undefined
+      ? sql`${NEAR_MS + (table === 'fence' ? FENCE_RETENTION_MS : 0)}`
+      : sql`${sql.ident(ttl)} + ${CLOCK_TOLERANCE_MS}`
   const conditions = [
     ...past.map((column) => sql`${sql.ident(column)} > ${now} + ${CLOCK_TOLERANCE_MS}`),
     ...near.map((column) => sql`${sql.ident(column)} > ${now} + ${nearMs}`),

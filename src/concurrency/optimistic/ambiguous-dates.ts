@@ -1,3 +1,8 @@
+/**
+ * Some libraries take a column without a time zone as UTC, while their driver takes it as local time. A Date for
+ * such a column may have come from either of them.
+ */
+
 import { types } from 'node:util'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
@@ -6,20 +11,52 @@ import type { Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { tableOid, typeRow, type VersionColumn } from './column.ts'
 
-/**
- * Rejects a Date for a column without a time zone, if the library takes that column as UTC and its driver as
- * local time. The Date may have come from either of them, so any conversion would shift it for some callers.
- */
-export function* checkDates(
-  subject: string,
-  tx: Transaction,
-  at: Pick<VersionColumn, 'table'>,
-  values: readonly [string, unknown][],
-): Steps<void> {
+type Reader = Pick<Transaction, 'store' | 'query'>
+type Table = Pick<VersionColumn, 'table'>
+
+/** The Dates in the rows that Holdfast has returned, which the driver has read as local time. */
+const driverDates = new WeakSet<Date>()
+
+export function noteDriverDates<R>(tx: Reader, row: R): R {
+  if (engineOf(tx.store).library?.ambiguousDateTypes.length)
+    for (const value of Object.values(row ?? {}).flat()) if (types.isDate(value)) driverDates.add(value)
+  return row
+}
+
+/** Replaces each ambiguous Date of a search with the stored text. It is the library's, unless Holdfast has read it. */
+export function* withStoredDates<Key extends object>(tx: Reader, at: Table, key: Key): Steps<Key> {
+  const values = Object.entries(key)
+  const names = yield* ambiguousColumns(tx, at, values)
+  if (names.length === 0) return key
+  const stored = values.map(([name, value]) => [name, names.includes(name) ? storedText(value) : value])
+  return Object.fromEntries(stored)
+}
+
+/** PostgreSQL ignores the final Z for a type without a time zone. */
+function storedText(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(storedText)
+  if (!types.isDate(value) || Number.isNaN(value.getTime())) return value
+  const offsetMs = driverDates.has(value) ? value.getTimezoneOffset() * 60_000 : 0
+  return new Date(value.getTime() - offsetMs).toISOString()
+}
+
+/** Rejects an ambiguous Date in an update. A copy of the driver's Date would otherwise be stored hours off. */
+export function* checkDates(tx: Reader, at: Table, values: readonly [string, unknown][]): Steps<void> {
+  for (const name of yield* ambiguousColumns(tx, at, values)) {
+    const library = engineOf(tx.store).library?.name
+    checkArguments(
+      'updateVersioned',
+      `"${name}" has no time zone, and ${library} and its driver assume different ones, so this Date could ` +
+        `shift; run the process with TZ=UTC, or pass the text to be stored (date.toISOString() for a Date from ${library})`,
+    )
+  }
+}
+
+function* ambiguousColumns(tx: Reader, at: Table, values: readonly [string, unknown][]): Steps<string[]> {
   const { library } = engineOf(tx.store)
-  if (tx.store.dialect.name !== 'postgres' || !library?.ambiguousDateTypes.length) return
+  if (tx.store.dialect.name !== 'postgres' || !library?.ambiguousDateTypes.length) return []
   const names = values.filter(([, value]) => hasDate(value)).map(([name]) => name)
-  if (names.length === 0 || isUtcAllYear(tx.store.clock.now())) return
+  if (names.length === 0 || isUtcAllYear(tx.store.clock.now())) return []
   // Follows domains to their base type, and arrays to the type of their elements.
   const columns = yield* query<{ name: string }>(
     tx,
@@ -33,15 +70,7 @@ export function* checkDates(
       )
       select name::text from chain where id = any(${`{${library.ambiguousDateTypes}}`}::text::regtype[])`,
   )
-  checkArguments(
-    subject,
-    ...columns.map(
-      ({ name }) =>
-        !names.includes(name) ||
-        `"${name}" has no time zone, and ${library.name} and its driver assume different ones, so this Date could ` +
-          `shift; run the process with TZ=UTC, or pass the text to be stored (date.toISOString() for a Date from ${library.name})`,
-    ),
-  )
+  return columns.map(({ name }) => name).filter((name) => names.includes(name))
 }
 
 function hasDate(value: unknown): boolean {

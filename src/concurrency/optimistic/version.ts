@@ -18,7 +18,7 @@ import type { Row, Transaction } from '../../store/store.ts'
 import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
 import { query, type Steps, wait } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
-import { checkDates } from './ambiguous-dates.ts'
+import { checkDates, noteDriverDates, withStoredDates } from './ambiguous-dates.ts'
 import { type Binding, bind, lookUpBinding, type Update } from './binding.ts'
 import {
   invalidColumn,
@@ -91,14 +91,15 @@ export function* readRow<Schema extends RowSchema>(
   checkRow('readVersioned', table, key)
   const at = { table, ...resolveOptions('readVersioned', ReadOptions, options) }
   const text = at.kind === 'counter' ? sql`` : sql`, ${versionText(tx, at)} as ${sql.ident(TEXT)}`
+  const where = equalTo(yield* withStoredDates(tx, at, key))
   // The alias marks this as Holdfast's own read, which Pgpool-II must not send to a standby. With a stale
   // version, every update would conflict.
-  const select = sql`select *${text} from ${tableOf(at)} as "holdfast_row" where ${equalTo(key)}`
+  const select = sql`select *${text} from ${tableOf(at)} as "holdfast_row" where ${where}`
   const row = onlyRow(at, yield* queryColumn<Row>(tx, at, select))
   if (row === undefined) return undefined
   const version = toVersion(at, row[at.kind === 'counter' ? at.column : TEXT])
   delete row[TEXT]
-  return { row: yield* wait(checkedRow(table, options.schema, row)), version }
+  return { row: noteDriverDates(tx, yield* wait(checkedRow(table, options.schema, row))), version }
 }
 
 export function* updateRow(
@@ -113,7 +114,7 @@ export function* updateRow(
   checkRow('updateVersioned', table, key)
   const at = { table, ...resolveOptions('updateVersioned', Options, options) }
   checkUpdate(at, key, expected, changes)
-  yield* checkDates('updateVersioned', tx, at, [...Object.entries(key), ...Object.entries(changes)])
+  yield* checkDates(tx, at, [...Object.entries(key), ...Object.entries(changes)])
 
   const update = { at, key, changes, isOnCitus: yield* hasCitus(tx) }
   return yield* write(tx, update, expected, yield* bind(tx, update))

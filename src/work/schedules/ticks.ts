@@ -4,6 +4,7 @@ import { type Check, show } from '../../core/validation/arguments.ts'
 
 /** Checks that the expression and the time zone can be read, and have a tick in the future. */
 export function isCron(cron: string, timezone: string | undefined): Check {
+  if (typeof cron !== 'string') return `the cron expression must be a string, not ${show(cron)}`
   if (timezone !== undefined && !isTimezone(timezone))
     return `cannot read the timezone ${show(timezone)}; pass a name such as "Europe/Berlin"`
   const problem = problemOf(cron, timezone)

@@ -39,8 +39,8 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
       /("url": "(?:http|thrift):\/\/(?!localhost|127\.)[^"]*",)( "token")/g,
       '$1 "allowPlaintext": true,$2',
     ),
-  'Lock a row by the text of its date': (text) =>
-    text.replaceAll("'slot', { starts })", "'slot', { starts: starts.toISOString() })"),
+  'Search by the text of a date from your driver': (text) =>
+    text.replaceAll("'slot', { starts: row.starts })", "'slot', { starts: row.starts_text })"),
   'Write through `tx` in callbacks': (text) =>
     text.replaceAll('hf.transaction((tx) => db.insert(', 'hf.transaction((tx) => tx.insert('),
   'Pass `tx` inside your own transactions': (text) =>

@@ -252,14 +252,21 @@ describe.each(onPostgres)('$version $name on $driver with dates', (setup) => {
     // Sequelize and PGlite disagree with themselves about a `timestamp`, as the other tests explain.
     const keys = ['sequelize', 'pglite'].includes(setup.name) ? ['paid'] : COLUMNS
     it.each(keys)(
-      'locks the row with the Date that the library has stored, or rejects it: %s',
+      "finds a row by the library's Date, and by the Date that it has returned: %s",
       async (column) => {
         vi.stubEnv('TZ', zone)
-        const lock = async (tx: Foreign) => {
+        await run('update booking set version = 1')
+        await hf.transaction(async (tx) => {
           await db.setDate?.(tx, column, DATE)
-          expect(await lockRows(hf, tx, 'booking', { [column]: DATE })).toHaveLength(1)
-        }
-        expect((await datesAfter(() => hf.transaction(lock))) === 'rejected').toBe(isRejected(column))
+          const locked = await lockRows(hf, tx, 'booking', { [column]: DATE })
+          expect(locked).toMatchObject([KEY])
+          const found = await readVersioned(hf, tx, 'booking', { [column]: DATE })
+          expect(found?.row).toMatchObject(KEY)
+          for (const row of [locked[0], found?.row])
+            expect(await lockRows(hf, tx, 'booking', { [column]: row?.[column] as Date })).toMatchObject([
+              KEY,
+            ])
+        })
       },
     )
 
