@@ -3,6 +3,7 @@ import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
+import { isPgPool } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
   databaseOfKysely,
@@ -13,6 +14,7 @@ import {
   trackTransactionEnds,
 } from './kysely-transaction.ts'
 import { guardKyselyWrites, watchKyselyTransactions } from './kysely-writes.ts'
+import { guardPgPool } from './outside-writes.ts'
 
 interface Kysely<Tx> {
   transaction(): { execute(work: (tx: Tx) => Promise<void>): Promise<unknown> }
@@ -49,6 +51,7 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
   const { adapter } = root.getExecutor()
   trackTransactionEnds(root)
   guardKyselyWrites(root, root)
+  if (isPgPool(options?.pool)) guardPgPool(root, options.pool)
   watchKyselyTransactions(db.transaction())
   return connect<Tx>(
     {

@@ -82,19 +82,28 @@ export function guardMethods(
     })
 }
 
-export function guardPgPool(
-  root: object,
-  pool: { on(event: 'acquire', listener: (client: object) => void): unknown },
-): void {
+/** Guards only `pool.query`, for a library that may take a connection in the asynchronous context of another request. */
+export function guardPgPoolQuery(root: object, pool: object): void {
   const roots = addRoot(pool, root)
   if (roots === undefined) return
-  pool.on('acquire', (client) => void openedBy.delete(client))
   wrap(pool, 'query', (call, self, given) => {
     const refusal = refusalOf(callbackOn(roots), given[0])
     return refusal === undefined ? callOutside(call, self, given) : failQuery(refusal, given)
   })
+}
+
+const guardedPools = sharedByCopies('outsideWrites.guardedPools', () => new WeakSet<object>())
+
+export function guardPgPool(
+  root: object,
+  pool: { on(event: 'acquire', listener: (client: object) => void): unknown },
+): void {
+  guardPgPoolQuery(root, pool)
+  if (guardedPools.has(pool)) return
+  guardedPools.add(pool)
+  pool.on('acquire', (client) => void openedBy.delete(client))
   wrap(pool, 'connect', (call, self, given) => {
-    const scope = callbackOn(roots)
+    const scope = callbackOn(rootsOf.get(pool))
     if (scope === undefined) return callOutside(call, self, given)
     const [callback] = given
     if (typeof callback !== 'function')

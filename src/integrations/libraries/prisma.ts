@@ -6,8 +6,9 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { SizedPool } from '../../store/engine/engine.ts'
 import { requireTested, unsupported } from '../../store/orm/members.ts'
-import { releaseLostConnections, watchPgPool } from './drivers.ts'
+import { isPgPool, releaseLostConnections, watchPgPool } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
+import { guardPgPoolQuery } from './outside-writes.ts'
 import { connectPrisma8, isPrisma8 } from './prisma-8.ts'
 import {
   endBranchOfPrisma,
@@ -89,6 +90,8 @@ export function holdfast<Client extends PrismaClient>(
   requireClientEngine(root)
   releaseLostConnections(options?.pool)
   guardPrisma(root, database)
+  // Prisma starts the batches of all requests together.
+  if (isPgPool(options?.pool)) guardPgPoolQuery(root, options.pool)
   disableTimer(root)
   const adapter: BuiltInAdapter<PrismaHandle> = {
     name: 'Prisma',

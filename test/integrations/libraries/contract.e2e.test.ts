@@ -786,6 +786,15 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     })
   }
 
+  if (driver === 'pg' && /^(kysely|prisma)/.test(name)) {
+    it('refuses a write through the pool that the library shares with Holdfast, and allows a read', async () => {
+      await hf.transaction(() => db.pool.query('select id from item'))
+      const writing = hf.transaction(() => db.pool.query('insert into item (id) values (1)'))
+      await expect(writing).rejects.toThrow('outside the transaction of its callback')
+      expect(await on.read('select id from item')).toEqual([])
+    })
+  }
+
   // This test moves the clock of `hf`, so it comes last.
   it('ends a sleep and runs a schedule when the clock advances', async () => {
     const hold = hf.saga('hold', async (s) => {

@@ -117,20 +117,22 @@ describe.each(onPostgres)('$version $name on $driver with a schema and tenants',
       const isLent = /^(pg|drizzle)/.test(setup.name) && setup.driver === 'pg'
       expect((await readVersioned(hf, 'acme.seen', { id: 7 }))?.row.readonly).toBe(isLent ? 'off' : 'on')
       const begins = new Set()
+      const asRival = AsyncLocalStorage.snapshot()
       await mergeVersioned(hf, 'acme.seen', { id: 7 }, async ({ began }, attempt) => {
         begins.add(began)
-        if (attempt === 1) await run('update acme.item set version = 5')
+        if (attempt === 1) await asRival(run, 'update acme.item set version = 5')
         return { note: 'new' }
       })
       expect(begins.size).toBe(2)
     })
 
-    it("commits an update without tx by itself, even inside the library's transaction", async () => {
+    it("commits an update without tx by itself, and refuses it inside the library's transaction", async () => {
       await run("insert into acme.item values (8, 'old')")
       const update = () => updateVersioned(hf, 'acme.item', { id: 8 }, 1, { note: 'new' })
-      await expect(db.transaction(() => update().then(update))).rejects.toMatchObject({
-        code: 'VERSION_CONFLICT',
-      })
+      // With these two, the application writes BEGIN by hand, which Holdfast does not watch.
+      if (!['pg', 'custom'].includes(setup.name))
+        await expect(db.transaction(update)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+      await expect(update().then(update)).rejects.toMatchObject({ code: 'VERSION_CONFLICT' })
       expect(await valuesOf('select note from acme.item where id = 8')).toEqual(['new'])
     })
   }
