@@ -1,3 +1,4 @@
+import { replacedBy } from '../../store/engine/own-wrappers.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
 
@@ -19,6 +20,7 @@ export function wrap(target: object, method: string, around: Around): void {
   function value(this: object, ...given: unknown[]): unknown {
     return around(original, this, given)
   }
+  replacedBy.set(value, Object.getOwnPropertyDescriptor(target, method)?.value)
   const enumerable = Object.prototype.propertyIsEnumerable.call(target, method)
   Object.defineProperty(target, method, { value, writable: true, configurable: true, enumerable })
 }

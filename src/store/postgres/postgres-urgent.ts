@@ -12,6 +12,7 @@
 import { unref } from '../../core/time/host-timers.ts'
 import type { Expiry } from '../engine/deadline.ts'
 import type { OpenListenClient } from '../engine/listen-client.ts'
+import { unwrapped } from '../engine/own-wrappers.ts'
 import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
 
 /** The members of `pg.Pool` that are needed to open the extra connection. */
@@ -70,7 +71,9 @@ export function listenClientsOf(pool: PgPoolLike): OpenListenClient | undefined 
 function classOf(pool: PgPoolLike): PoolClass | undefined {
   let base = Object.getPrototypeOf(pool)
   while (base !== null && !Object.hasOwn(base, 'idleCount')) base = Object.getPrototypeOf(base)
-  return base?.connect === pool.connect && typeof pool.Client === 'function' ? base.constructor : undefined
+  return base?.connect === unwrapped(pool, 'connect') && typeof pool.Client === 'function'
+    ? base.constructor
+    : undefined
 }
 
 class PoolOrExtraConnection implements UrgentConnections {
@@ -95,7 +98,7 @@ class PoolOrExtraConnection implements UrgentConnections {
   connect(expiry: Expiry): Promise<PgClientLike> {
     const { options, totalCount, idleCount, waitingCount, ending } = this.#pool
     if (ending || options.max - totalCount + idleCount > waitingCount) return this.#pool.connect()
-    if (this.#pool.connect !== this.#Pool.prototype.connect) return this.#pool.connect()
+    if (unwrapped(this.#pool, 'connect') !== this.#Pool.prototype.connect) return this.#pool.connect()
     if (expiry.fired) return Promise.reject(expiry.reason)
     let stopWatching: () => void
     return new Promise<PgClientLike>((resolve, reject) => {
