@@ -20,6 +20,7 @@ const sagas = [
   }),
 ]
 const ids = {
+  ready: async () => {},
   next: async () => 0n,
   fill: async (array) => array.set([0n, 2n ** 53n + 1n, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n]),
   decode: (id) => ({ instance: Number(id >> 48n), sequence: id % 2n ** 48n }),

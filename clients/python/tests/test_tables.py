@@ -49,6 +49,9 @@ def connect(driver, place):
 def describe(driver, place):
     with connect(driver, place) as db:
         *catalog, schema = [sorted(map(str, db.execute(text))) for text in CATALOG[driver]]
+    if driver == "sqlite3":
+        # SQLite keeps the text of a definition, and ALTER TABLE spaces a new column in its own way.
+        catalog = [[re.sub(r"(?:\\n| )*([,)])(?:\\n| )*", r"\1", row) for row in rows] for rows in catalog]
     # Each store generates its own random id.
     return [*catalog, [re.sub(r"'[0-9a-f]{32}'", "an identity", row) for row in schema]]
 

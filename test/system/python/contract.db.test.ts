@@ -82,9 +82,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     it('compares a whole float with the same number of JavaScript', async () => {
       await inTypeScript({ idempotencyKey: 'floats', input: [10, 0, 1e16, 1.5e20] }, 'first')
       expect(
-        await peer.commit(
-          'once(db, "floats", str, scope=holdfast_client.ALL_CALLERS, input=[10.0, -0.0, 1e16, 1.5e20])',
-        ),
+        await peer.commit('once(db, "floats", str, scope=ALL_CALLERS, input=[10.0, -0.0, 1e16, 1.5e20])'),
       ).toBe('first')
     })
   })
