@@ -128,7 +128,8 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       { intervalMs: 500 },
     )
     using metrics = createMetrics(hf, { timeoutMs: 120_000 })
-    expect(await metrics()).toMatch(/holdfast_schedule_lag_seconds\{schedule="invoices"\} [1-9]/)
+    // If the worker has left a run in the queue, `status` has reported that run, which is a second older than the tick.
+    await expect.poll(() => metrics()).toMatch(/holdfast_schedule_lag_seconds\{schedule="invoices"\} [1-9]/)
     expect((await run('schedules', 'retire', 'invoices')).code).toBe(0)
     expect((await run('schedules', '--json')).json().items).toEqual([])
   })
