@@ -108,7 +108,7 @@ interface BlockRequest {
  * The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it.
  *
  * After a restart or a failover, the counter skips ahead, because it may have lost reservations whose blocks are still
- * in use. Those may include an earlier skip, so a fixed distance would lead to the very same blocks. The distance
+ * in use. These blocks may include an earlier skip, so a fixed distance would lead to the very same blocks. The distance
  * therefore includes `serverRun`, which is a random value below 2^26. The 48 bits last for two million restarts.
  */
 async function reserve(

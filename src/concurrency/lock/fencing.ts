@@ -77,7 +77,7 @@ export class Fencing implements Holding {
   }
 
   /**
-   * A lock that has merely expired is no reason to fail, because a long transaction on SQLite blocks its own
+   * A lock that has merely expired does not cause a failure, because a long transaction on SQLite blocks its own
    * renewals. The fence decides then, unless the row of a later holder may have expired too.
    */
   async assertNotReplaced(store: Store): Promise<void> {

@@ -5,7 +5,7 @@ import type { Fencing } from './fencing.ts'
 import type { HeldLock } from './held-lock.ts'
 import { type KeptLock, RELEASED } from './renewal.ts'
 
-/** What a caller inside a transaction gets. To the caller, it ends with `release`, like any lock. See until-commit.ts. */
+/** The lock of a caller inside a transaction. To the caller, it ends with `release`, like any lock. See until-commit.ts. */
 export class LockUse implements HeldLock {
   readonly name: string
   readonly mode: LockMode

@@ -117,7 +117,7 @@ export function guardPgPool(
 }
 
 /**
- * A pool calls back in the asynchronous context of whoever has released or opened the connection, which may be another
+ * A pool calls back in the asynchronous context of the code that has released or opened the connection, which may be another
  * request's callback. So its sockets get no context, and a callback gets that of its caller.
  */
 function callOutside(

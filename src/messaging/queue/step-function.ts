@@ -1,4 +1,4 @@
-/** What the queue's code must know about `queue_step`, its function on PostgreSQL. Only a migration can change that. */
+/** The properties of `queue_step`, the queue's function on PostgreSQL. Only a migration can change them. */
 
 import { literal } from '../../store/sql/sql.ts'
 
