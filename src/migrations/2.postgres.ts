@@ -71,4 +71,48 @@ end $holdfast$`,
   `create index concurrently if not exists "holdfast_work_schedule_key"
   on @schema@."holdfast_work_schedule" (work_key)
   where work_key is not null`,
+
+  /** 1 if the saga was started with the option `compensate`. It then needs a runner to end. */
+  `alter table @schema@."holdfast_work" add column if not exists has_compensation smallint`,
+
+  /** The latest value that the item has reported, and the place of that report. See work/journal/progress.ts. */
+  `alter table @schema@."holdfast_work" add column if not exists progress text`,
+  `alter table @schema@."holdfast_work" add column if not exists progress_order bigint`,
+
+  /**
+   * The results of `concurrencyPerKey` and `ratePerKey.limit` at the start, if those are functions. The index finds
+   * the latest start of a key. See work/claim/key-limits.ts.
+   */
+  `alter table @schema@."holdfast_work" add column if not exists key_concurrency integer`,
+  `alter table @schema@."holdfast_work" add column if not exists key_rate integer`,
+  `create index concurrently if not exists "holdfast_work_key_limits"
+  on @schema@."holdfast_work" (name, coalesce(work_key, ''), started_at_ms, place)
+  where coalesce(key_concurrency, key_rate) is not null`,
+
+  /** The result of the option `subject`, by which an erasure finds a person's work and schedules. */
+  `alter table @schema@."holdfast_work" add column if not exists subject text`,
+  `create index concurrently if not exists "holdfast_work_subject"
+  on @schema@."holdfast_work" (subject)
+  where subject is not null`,
+  `alter table @schema@."holdfast_work_schedule" add column if not exists subject text`,
+  `create index concurrently if not exists "holdfast_work_schedule_subject"
+  on @schema@."holdfast_work_schedule" (subject)
+  where subject is not null`,
+
+  /**
+   * A message has the hash of its subject in a header, which every release passes from table to table. Only the
+   * tables that keep messages for long have an index on it. See messaging/subject-header.ts.
+   */
+  `create index concurrently if not exists "holdfast_queue_message_subject"
+  on @schema@."holdfast_queue_message" (substr(headers, strpos(headers, '"holdfast-subject":"') + 20, 22))
+  where strpos(headers, '"holdfast-subject":"') > 0`,
+  `create index concurrently if not exists "holdfast_outbox_later_subject"
+  on @schema@."holdfast_outbox_later" (substr(headers, strpos(headers, '"holdfast-subject":"') + 20, 22))
+  where strpos(headers, '"holdfast-subject":"') > 0`,
+  `create index concurrently if not exists "holdfast_dead_letter_subject"
+  on @schema@."holdfast_dead_letter" (substr(headers, strpos(headers, '"holdfast-subject":"') + 20, 22))
+  where strpos(headers, '"holdfast-subject":"') > 0`,
+
+  /** How many of the topic's `removed` messages an erasure has deleted. The others have expired. Null means 0. */
+  `alter table @schema@."holdfast_queue_topic" add column if not exists erased bigint`,
 ]

@@ -15,4 +15,36 @@ export default [
 
   `create index if not exists "holdfast_work_schedule_key" on "holdfast_work_schedule" (work_key)
   where work_key is not null`,
+
+  `alter table "holdfast_work" add column has_compensation integer`,
+
+  `alter table "holdfast_work" add column progress text`,
+  `alter table "holdfast_work" add column progress_order integer`,
+
+  `alter table "holdfast_work" add column key_concurrency integer`,
+  `alter table "holdfast_work" add column key_rate integer`,
+  `create index if not exists "holdfast_work_key_limits"
+  on "holdfast_work" (name, coalesce(work_key, ''), started_at_ms, place)
+  where coalesce(key_concurrency, key_rate) is not null`,
+
+  `alter table "holdfast_work" add column subject text`,
+  `create index if not exists "holdfast_work_subject"
+  on "holdfast_work" (subject)
+  where subject is not null`,
+  `alter table "holdfast_work_schedule" add column subject text`,
+  `create index if not exists "holdfast_work_schedule_subject"
+  on "holdfast_work_schedule" (subject)
+  where subject is not null`,
+
+  `create index if not exists "holdfast_queue_message_subject"
+  on "holdfast_queue_message" (substr(headers, instr(headers, '"holdfast-subject":"') + 20, 22))
+  where instr(headers, '"holdfast-subject":"') > 0`,
+  `create index if not exists "holdfast_outbox_later_subject"
+  on "holdfast_outbox_later" (substr(headers, instr(headers, '"holdfast-subject":"') + 20, 22))
+  where instr(headers, '"holdfast-subject":"') > 0`,
+  `create index if not exists "holdfast_dead_letter_subject"
+  on "holdfast_dead_letter" (substr(headers, instr(headers, '"holdfast-subject":"') + 20, 22))
+  where instr(headers, '"holdfast-subject":"') > 0`,
+
+  `alter table "holdfast_queue_topic" add column erased integer`,
 ]

@@ -231,7 +231,8 @@ describe('the index of a large table', () => {
     await hf.migrate()
     await hf.job('mail', () => {}).start(hf)
     await hf.close()
-    expect(warnings).toEqual([expect.stringContaining('run "holdfast migrate"')])
+    // The large table has two new indexes.
+    expect(warnings).toEqual(Array(2).fill(expect.stringContaining('run "holdfast migrate"')))
   })
 })
 
