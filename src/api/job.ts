@@ -64,16 +64,18 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    * How many jobs with the same `key` run at the same time, across all processes. If a job's retry delay
    * exceeds the worker's `parkDelayMs`, the job releases its slot, so the next job with the same key can
    * overtake it. Default: no limit.
+   *
+   * With a function, the limit differs by key. The key's latest start sets it for all jobs of that key.
    */
-  readonly concurrencyPerKey?: number
+  readonly concurrencyPerKey?: number | ((input: Input) => number)
   /**
    * At most `limit` attempts of this kind of job begin in each window of `perMs`, across all processes and
    * keys. Retries count too, and `onFailure` does not. The windows are fixed, so up to twice the limit can
    * begin around the boundary between two windows. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
-  /** Like `rate`, for each `key` separately. Default: no limit. */
-  readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
+  /** Like `rate`, for each `key` separately. `limit` can be a function, as for `concurrencyPerKey`. Default: no limit. */
+  readonly ratePerKey?: { readonly limit: number | ((input: Input) => number); readonly perMs: number }
   /**
    * Allows only one unfinished job per key. The function returns the key, of 1 to 400 characters. While a job
    * with this key is unfinished, a start with the same key does nothing, and returns that job's handle.

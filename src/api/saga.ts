@@ -63,16 +63,18 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
   /**
    * How many sagas with the same `key` run at the same time, across all processes. If a saga waits, for
    * example for a signal, the next saga of its key can begin and overtake it. Default: no limit.
+   *
+   * With a function, the limit differs by key. The key's latest start sets it for all sagas of that key.
    */
-  readonly concurrencyPerKey?: number
+  readonly concurrencyPerKey?: number | ((input: Input) => number)
   /**
    * At most `limit` sagas of this kind begin in each window of `perMs`, across all processes and keys. Other
    * sagas wait for the next window. Steps and their retries do not count. Windows do not slide, so up to
    * twice the limit can begin around the end of a window. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
-  /** Like `rate`, for each `key` separately. Default: no limit. */
-  readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
+  /** Like `rate`, for each `key` separately. `limit` can be a function, as for `concurrencyPerKey`. Default: no limit. */
+  readonly ratePerKey?: { readonly limit: number | ((input: Input) => number); readonly perMs: number }
   /**
    * Allows only one unfinished saga per key. The function returns the key, in 1 to 400 characters.
    *

@@ -30,6 +30,7 @@ import type {
   StartOptions,
 } from '../work/definition/definition.ts'
 import type { SagaHandle, StartedHandle } from '../work/definition/handles.ts'
+import { LIMIT_MAX } from '../work/rows/key-limits.ts'
 import { WAIT_MAX_MS, WORK_ID_LENGTH_MAX } from '../work/rows/rows.ts'
 import { standardSchema } from '../work/rows/value.ts'
 import { removeSchedule, SCHEDULE_ID_LENGTH_MAX, setSchedule } from '../work/schedules/set-schedule.ts'
@@ -49,13 +50,14 @@ import { stepsInOrAlone } from './in-transaction.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
 
-const limitSize = count(1, 1_000_000)
+const limitSize = count(1, LIMIT_MAX)
+const keyLimit = v.lazy((given) =>
+  typeof given === 'function' ? functionOf<(input: never) => number>() : limitSize,
+)
 const perMs = valueThat<number>(
   'a number of milliseconds, 1 or more',
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
 )
-
-const rate = v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }'))
 
 const workRetentionMs = v.optional(
   v.pipe(
@@ -78,9 +80,9 @@ export const WorkSchema = v.object({
   concurrencyPerWorker: v.optional(limitSize),
   uniqueKey: v.optional(functionOf<(input: never) => string>()),
   key: v.optional(functionOf<(input: never) => string>()),
-  concurrencyPerKey: v.optional(limitSize),
-  rate,
-  ratePerKey: rate,
+  concurrencyPerKey: v.optional(keyLimit),
+  rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
+  ratePerKey: v.optional(v.object({ limit: keyLimit, perMs }, 'must be { limit, perMs }')),
   debounce: v.optional(
     v.object(
       {

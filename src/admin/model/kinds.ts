@@ -29,10 +29,14 @@ export function describeLimits({ limits }: WorkerView, printDuration: (ms: numbe
   } = limits
   return [
     concurrency < Infinity && `${concurrency} at once`,
-    concurrencyPerKey !== undefined && `${concurrencyPerKey} per key`,
+    concurrencyPerKey !== undefined &&
+      (concurrencyPerKey === 'varies' ? 'concurrency varies by key' : `${concurrencyPerKey} per key`),
     concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,
     rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
-    ratePerKey !== undefined && `${ratePerKey.limit} per ${printDuration(ratePerKey.perMs)} and key`,
+    ratePerKey !== undefined &&
+      (ratePerKey.limit === 'varies'
+        ? 'rate varies by key'
+        : `${ratePerKey.limit} per ${printDuration(ratePerKey.perMs)} and key`),
   ].filter((phrase) => phrase !== false)
 }
 

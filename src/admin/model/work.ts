@@ -51,14 +51,14 @@ export interface WorkerView {
   readonly pausedBy: string | null
   /**
    * The kind's concurrency and rate limits, as configured in the most recently started worker. Empty for a
-   * consumer.
+   * consumer. A limit that is a function of the input is `varies`.
    */
   readonly limits: {
     readonly concurrency?: number
-    readonly concurrencyPerKey?: number
+    readonly concurrencyPerKey?: number | 'varies'
     readonly concurrencyPerWorker?: number
     readonly rate?: { readonly limit: number; readonly perMs: number }
-    readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
+    readonly ratePerKey?: { readonly limit: number | 'varies'; readonly perMs: number }
   }
 }
 

@@ -23,6 +23,7 @@ import { canRun } from '../rows/can-run.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
 import { inIndex } from '../rows/conditions.ts'
 import { selectHeldWork } from '../rows/holders.ts'
+import { LIMIT_MAX, limitOfKey, selectKeyLimit } from '../rows/key-limits.ts'
 import { mayMatch } from '../rows/mismatches.ts'
 import type { DueKind } from './poll.ts'
 import {
@@ -260,9 +261,11 @@ export async function readHeadsOfKeys(
   firstKey: string,
 ): Promise<{ heads: Candidate[]; lastKey: string | undefined }> {
   const { store } = tx
-  const { concurrencyPerKey = Infinity, held } = usage
-  const full = [...held].filter(([, count]) => count >= concurrencyPerKey).map(([key]) => key)
-  const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
+  const { concurrencyPerKey, held, storedConcurrency } = usage
+  const full = [...held]
+    .filter(([key, count]) => count >= limitOfKey(concurrencyPerKey, storedConcurrency.get(key)))
+    .map(([key]) => key)
+  const room = Math.min(search.room, freeSlots(usage), limitOfKey(concurrencyPerKey, LIMIT_MAX))
   const where = sql`${inLaneOfKey(definition.name)} and ${isWanted(store, search)}`
   const walk = sql`with recursive ${freeKeysOf(store, definition, full, firstKey)}`
   const heads = headsOf(store, sql`free`, where, { ...search, room })
@@ -270,7 +273,7 @@ export async function readHeadsOfKeys(
   const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
     sql`
       ${walk}
-      select ${COLUMNS}, s.is_rated, s.used, s.is_behind_retry, walked.last_key
+      select ${COLUMNS}, s.is_rated, s.used, s.is_behind_retry, s.key_concurrency, s.key_rate, walked.last_key
       from (select case when count(*) = ${KEYS_MAX} then max(work_key) end as last_key from free) as walked
       left join (${select(store, heads, KEY_HEADS_MAX, definition)}) as s on true`,
   )
@@ -422,11 +425,15 @@ function select(store: Store, heads: Sql, limit: number, limited: ResolvedDefini
   // Rate-limited retries have no precedence over new jobs, but they sort first here. Retries and new jobs
   // therefore get `limit` rows each, so that a large number of retries cannot crowd out the new jobs.
   const group = limited && hasRatedRetries(limited) ? sql`s.name, s.begun` : sql`s.name`
+  const { concurrencyPerKey, ratePerKey } = limited?.options ?? {}
+  const name = limited?.name ?? ''
   return sql`
     select ${COLUMNS},
       case when ${isRated} then 1 else 0 end as is_rated,
       case when ${isBehind} then 1 else 0 end as is_behind_retry,
-      ${usedInWindow(store, limited?.name ?? '', limited?.options.ratePerKey, sql`s.work_key`)} as used
+      ${selectKeyLimit(store, name, concurrencyPerKey, 'key_concurrency', sql`s.work_key`)} as key_concurrency,
+      ${selectKeyLimit(store, name, ratePerKey?.limit, 'key_rate', sql`s.work_key`)} as key_rate,
+      ${usedInWindow(store, name, ratePerKey, sql`s.work_key`)} as used
     from (
       select ${COLUMNS},
         row_number() over (partition by ${group} order by s.urgency desc, s.poll_at_ms, s.place) as n
@@ -470,6 +477,8 @@ interface StoredCandidate
     | 'crashes'
     | 'is_rated'
     | 'used'
+    | 'key_concurrency'
+    | 'key_rate'
     | 'is_behind_retry',
     unknown
   > {
@@ -496,8 +505,14 @@ function toCandidate(row: StoredCandidate): Candidate {
     crashes: Number(row.crashes),
     isRated: Number(row.is_rated) === 1,
     usedByKey: Number(row.used),
+    keyConcurrency: limitOrNull(row.key_concurrency),
+    keyRate: limitOrNull(row.key_rate),
     isBehindRetry: Number(row.is_behind_retry) === 1,
   }
+}
+
+function limitOrNull(stored: unknown): number | null {
+  return stored === null ? null : Number(stored)
 }
 
 /**
@@ -506,16 +521,18 @@ function toCandidate(row: StoredCandidate): Candidate {
  */
 export async function readUsage(tx: Transaction, { name, options }: ResolvedDefinition): Promise<Usage> {
   const held = selectHeldWork(tx.store, sql`coalesce(work_key, '') as work_key`, sql`name = ${name}`)
-  const { rate } = options
+  const { rate, concurrencyPerKey } = options
+  const limit = selectKeyLimit(tx.store, name, concurrencyPerKey, 'key_concurrency', sql`held.work_key`)
   const [rows, [window]] = await Promise.all([
-    tx.query<{ work_key: string; n: unknown }>(
-      sql`select work_key, count(*) as n from (${held}) as held group by work_key`,
+    tx.query<{ work_key: string; n: unknown; key_limit: unknown }>(
+      sql`select work_key, count(*) as n, ${limit} as key_limit from (${held}) as held group by work_key`,
     ),
     rate ? tx.query<{ used: unknown }>(sql`select ${usedInWindow(tx.store, name, rate)} as used`) : [],
   ])
   return {
     ...options,
     held: new Map(rows.map(({ work_key, n }) => [work_key, Number(n)])),
+    storedConcurrency: new Map(rows.map(({ work_key, key_limit }) => [work_key, limitOrNull(key_limit)])),
     leftInWindow: (rate?.limit ?? Infinity) - Number(window?.used ?? 0),
   }
 }

@@ -14,9 +14,9 @@
  * - *heads*: the quota claim takes the kind's first due items, in the same statement that records the results
  *   of finished items. If a limit has left slots free in the previous claim, and the kind has a limit per key,
  *   the claim *walks* the keys instead, and takes the first items of each.
- * - *scheduled*: the scheduler chooses the kind's items. That is needed for rates, and for items that are
- *   suspected of crashing their runner. It is also needed if the quota claim has left slots free because of a
- *   limit and cannot walk the keys, or if its walk has returned nothing.
+ * - *scheduled*: the scheduler chooses the kind's items. That is needed for rates, for limits that differ by key,
+ *   and for items that are suspected of crashing their runner. It is also needed if the quota claim has left slots
+ *   free because of a limit and cannot walk the keys, or if its walk has returned nothing.
  * - *resting*: the scheduler or a walk has found fewer items than it had slots for. The kind is left out until
  *   one of its items leaves its slot, a notification names the kind, or `BACKLOG_POLL_MS` have passed. Otherwise
  *   one job that waits for its rate would add a transaction to each claim of the other kinds.
@@ -25,6 +25,7 @@
  * if that is shorter. In a backlog, the loader can add a short wait for running jobs (`GATHER_MAX_MS`).
  */
 import type { ResolvedDefinition } from '../definition/definition.ts'
+import { hasKeyFunctions } from '../rows/key-limits.ts'
 import { FairShare } from './fair-share.ts'
 import { COUNT_MAX, type DueKind } from './poll.ts'
 import { CLAIMED_MAX, type Quota } from './quota-claim.ts'
@@ -239,6 +240,7 @@ export class ClaimPlanner {
     const needsScheduler = ({ name, definition, crashes, walks }: PlannedKind): boolean =>
       !hasQuotaClaim ||
       hasRate(definition) ||
+      hasKeyFunctions(definition.options) ||
       crashes >= SUSPECT_CRASHES ||
       ((definition.isLimited || isContested) && !this.#unhindered.has(name) && !walks)
     // If kinds compete for slots, a single claim must compare their priorities. So if one of them needs the

@@ -26,6 +26,7 @@ import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { readSignals, type Signal } from '../rows/signals.ts'
 import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
 import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
+import { storeMissingKeyLimits } from './missing-key-limits.ts'
 import type { DueKind } from './poll.ts'
 import { countClaims, hasRate, retriesHoldTheirKey } from './rates.ts'
 import {
@@ -82,6 +83,7 @@ export function claimScheduled(store: Store, options: ClaimOptions): Promise<Cla
           definition,
           rated.flatMap(({ name, key }) => (name === definition.name ? key : [])),
         )
+      await storeMissingKeyLimits(tx, picked, rows, options.known)
       return withJournals(tx, rows, journals)
     },
     { isolation: 'read-committed', urgent: true, isPipelined: true },

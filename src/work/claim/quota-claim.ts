@@ -112,7 +112,7 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
       count,
       definition.isLimited ? lockIdOf(definition) : null,
       concurrency,
-      concurrencyPerKey,
+      concurrencyPerKey as number, // the planner leaves a kind with a function to the scheduler
     ]
   })
   // This query reads `keys`, which forces PostgreSQL to lock a kind's limits before it locks any of the

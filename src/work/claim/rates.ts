@@ -10,8 +10,9 @@ import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/definition.ts'
+import { selectKeyLimit, UNKNOWN_LIMIT } from '../rows/key-limits.ts'
 
-type Rate = NonNullable<ResolvedWorkOptions['rate']>
+type Rate = NonNullable<ResolvedWorkOptions['ratePerKey']>
 
 export function hasRate({ options }: ResolvedDefinition): boolean {
   return (options.rate ?? options.ratePerKey) !== undefined
@@ -63,7 +64,12 @@ export function usedInWindow(store: Store, name: string, rate: Rate | undefined,
 
 /** Returns the SQL condition that the current window has room. */
 export function hasRoomInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
-  return rate === undefined ? sql`true` : sql`${usedInWindow(store, name, rate, key)} < ${rate.limit}`
+  if (rate === undefined) return sql`true`
+  const limit =
+    typeof rate.limit === 'number'
+      ? rate.limit
+      : sql`coalesce(${selectKeyLimit(store, name, rate.limit, 'key_rate', key as Sql)}, ${UNKNOWN_LIMIT})`
+  return sql`${usedInWindow(store, name, rate, key)} < ${limit}`
 }
 
 /**

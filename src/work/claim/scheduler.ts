@@ -9,10 +9,12 @@
  * needs no free slot of the runner.
  */
 import type { ResolvedWorkOptions } from '../definition/definition.ts'
+import { limitOfKey, type StoredKeyLimits } from '../rows/key-limits.ts'
 import { TICK_PRIORITY } from '../rows/rows.ts'
 import type { SlotShares } from './slot-shares.ts'
 
-export interface Candidate {
+/** A due item, with the limits that the latest start of its key has stored. */
+export interface Candidate extends StoredKeyLimits {
   readonly id: string
   readonly incarnation: number
   readonly name: string
@@ -37,6 +39,8 @@ export interface Candidate {
 /** The limits of one definition, and the number of its items that all runners have in memory, by key. */
 export interface Usage extends Pick<ResolvedWorkOptions, 'concurrency' | 'concurrencyPerKey' | 'ratePerKey'> {
   readonly held: ReadonlyMap<string, number>
+  /** For the keys in `held`, the concurrency that their latest start has stored. */
+  readonly storedConcurrency: ReadonlyMap<string, number | null>
   /** How many more claims the current window of `rate` allows. */
   readonly leftInWindow: number
 }
@@ -174,13 +178,13 @@ class Slots {
     this.#leftInWindow = usage.leftInWindow
   }
 
-  take({ key, isRated, usedByKey, isBehindRetry }: Candidate): boolean {
+  take({ key, isRated, usedByKey, isBehindRetry, keyConcurrency, keyRate }: Candidate): boolean {
     if (this.#free <= 0 || (isRated && this.#leftInWindow <= 0)) return false
-    const { concurrencyPerKey = Infinity, ratePerKey } = this.#usage
+    const { concurrencyPerKey, ratePerKey } = this.#usage
     const held = this.#held.get(key) ?? 0
     const used = this.#usedByKey.get(key) ?? usedByKey
-    const isAtRate = isRated && used >= (ratePerKey?.limit ?? Infinity)
-    if (held >= concurrencyPerKey || isAtRate || isBehindRetry) {
+    const isAtRate = isRated && used >= limitOfKey(ratePerKey?.limit, keyRate)
+    if (held >= limitOfKey(concurrencyPerKey, keyConcurrency) || isAtRate || isBehindRetry) {
       this.isBlockedByKey = true
       return false
     }

@@ -1,4 +1,5 @@
 import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/definition.ts'
+import type { KeyLimit } from '../rows/key-limits.ts'
 
 /**
  * Shares the slots of one runner among the kinds of work.
@@ -86,8 +87,9 @@ export class SlotShares {
 const SLOTS_PER_KIND = { job: 10, saga: 100, schedule: 100 }
 
 /** The limits of one kind in one worker. Operators read them from `work_runner`. */
-export interface Limits
-  extends Pick<ResolvedWorkOptions, 'concurrency' | 'concurrencyPerKey' | 'rate' | 'ratePerKey'> {
+export interface Limits extends Pick<ResolvedWorkOptions, 'concurrency' | 'rate'> {
+  readonly concurrencyPerKey?: number | 'varies' | undefined
+  readonly ratePerKey?: { readonly limit: number | 'varies'; readonly perMs: number } | undefined
   readonly concurrencyPerWorker: number
 }
 
@@ -95,7 +97,7 @@ export interface Limits
  * True if the kind has a limit that applies across workers. Its items must then be claimed in the store, and
  * cannot begin directly in the process that starts them.
  */
-export function isLimited(limits: Omit<Limits, 'concurrencyPerWorker'>): boolean {
+export function isLimited(limits: Limits | ResolvedWorkOptions): boolean {
   return (limits.concurrency ?? limits.concurrencyPerKey ?? limits.rate ?? limits.ratePerKey) !== undefined
 }
 
@@ -110,11 +112,18 @@ export function limitsOf({ kind, options }: ResolvedDefinition, ofWorker: number
     concurrencyPerWorker = Math.max(
       SLOTS_PER_KIND[kind],
       concurrency ?? 0,
-      concurrencyPerKey ?? 0,
+      typeof concurrencyPerKey === 'number' ? concurrencyPerKey : 0,
       ofWorker ?? 0,
     ),
   } = options
-  return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate, ratePerKey }
+  const shown = (limit: KeyLimit) => (typeof limit === 'function' ? 'varies' : limit)
+  return {
+    concurrency,
+    concurrencyPerKey: concurrencyPerKey && shown(concurrencyPerKey),
+    concurrencyPerWorker,
+    rate,
+    ratePerKey: ratePerKey && { ...ratePerKey, limit: shown(ratePerKey.limit) },
+  }
 }
 
 export function sharesOf(

@@ -17,6 +17,7 @@ import type { TwoPhase } from '../../two-phase/two-phase.ts'
 import type { RetryPolicy } from '../attempts/retry-policy.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { Guard } from '../journal/journal-statements.ts'
+import type { KeyLimit } from '../rows/key-limits.ts'
 import type { SagaHooks } from './hooks.ts'
 import type { JobWork } from './job-context.ts'
 
@@ -49,9 +50,9 @@ export interface ResolvedWorkOptions {
   readonly concurrencyPerWorker?: number | undefined
   readonly key?: ((input: never) => string) | undefined
   readonly uniqueKey?: ((input: never) => string) | undefined
-  readonly concurrencyPerKey?: number | undefined
+  readonly concurrencyPerKey?: KeyLimit | undefined
   readonly rate?: Rate | undefined
-  readonly ratePerKey?: Rate | undefined
+  readonly ratePerKey?: Rate<KeyLimit> | undefined
   readonly debounce?:
     | {
         readonly key?: ((input: never) => string) | undefined
@@ -61,8 +62,8 @@ export interface ResolvedWorkOptions {
     | undefined
 }
 
-interface Rate {
-  readonly limit: number
+interface Rate<Limit = number> {
+  readonly limit: Limit
   readonly perMs: number
 }
 

@@ -19,6 +19,8 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     'is_decisive',
     'quota',
     'server_run',
+    'key_concurrency',
+    'key_rate',
   ].map((name) => [name, 'integer']),
   ...['incarnation', 'parent_incarnation', 'retry_id', 'epoch', 'held_epoch', 'guard_epoch'].map((name) => [
     name,

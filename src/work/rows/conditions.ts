@@ -31,6 +31,7 @@ const INDEXED = {
   timed: "state in ('scheduled', 'waiting')",
   held: "held_epoch is not null and phase <> 'forward'",
   key: "work_key > ''",
+  keyLimits: 'coalesce(key_concurrency, key_rate) is not null',
   dedupKey: "dedup_key > ''",
   dedup: 'dedup is not null and ended_at_ms is null',
   mismatched: 'mismatched_at_ms is not null',

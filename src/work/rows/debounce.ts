@@ -60,6 +60,8 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
       trace = excluded.trace,
       priority = excluded.priority,
       work_key = excluded.work_key,
+      key_concurrency = excluded.key_concurrency,
+      key_rate = excluded.key_rate,
       due_at_ms = ${due},
       is_ready = 0,
       deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms,

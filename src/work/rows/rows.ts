@@ -272,6 +272,9 @@ export interface NewItem {
    */
   readonly kind: 'job' | 'saga' | 'schedule' | 'declared'
   readonly key: string | null
+  /** See key-limits.ts. */
+  readonly keyConcurrency: number | null
+  readonly keyRate: number | null
   readonly uniqueKey: string | null
   /** Set if the start replaces the waiting item of this key. See debounce.ts. */
   readonly debounce?: { readonly key: string; readonly maxDelayMs: number | undefined }

@@ -23,10 +23,14 @@ export async function runRefusedStart(
     throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, inputCheck, key } = await checkRequest(store, definition, {
-    ...refused,
-    trace: null,
-  })
+  const { input, inputHash, inputCheck, key, keyConcurrency, keyRate } = await checkRequest(
+    store,
+    definition,
+    {
+      ...refused,
+      trace: null,
+    },
+  )
   if (run.over) return never()
   run.addStatement((tx) =>
     tx.execute(sql`
@@ -35,6 +39,8 @@ export async function runRefusedStart(
         input_hash = ${inputHash},
         input_check = ${inputCheck},
         work_key = ${key},
+        key_concurrency = ${keyConcurrency},
+        key_rate = ${keyRate},
         begun = 0
       where id = ${run.id}`),
   )

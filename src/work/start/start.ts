@@ -16,6 +16,7 @@ import { noteRepeatableCall, reportToAttempt, type WriteIdentity } from '../atte
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { leaseOf } from '../rows/holders.ts'
+import { keyLimitsOf, type StoredKeyLimits } from '../rows/key-limits.ts'
 import {
   INPUT_CHECK,
   incarnationOfChild,
@@ -54,6 +55,7 @@ export function newItem(
   input: string | null,
   about: Omit<ResolvedStart, 'id'> & {
     readonly key?: string | undefined
+    readonly keyLimits?: StoredKeyLimits | undefined
     readonly context: string | null
     readonly isNamed?: boolean
   },
@@ -85,6 +87,8 @@ export function newItem(
     isNamed: about.isNamed === true,
     kind: storedKindOf(definition),
     key: key ?? null,
+    keyConcurrency: about.keyLimits?.keyConcurrency ?? null,
+    keyRate: about.keyLimits?.keyRate ?? null,
     uniqueKey: null,
     context: about.context,
     trace: traceOf(definition, about),
@@ -128,6 +132,7 @@ export function prepareStart(
     const row = newItem(definition, id ?? randomUUID(), text, {
       ...options,
       key: group,
+      keyLimits: definition.isLimited ? keyLimitsOf(call, definition.options, input) : undefined,
       context,
       isNamed: id !== undefined,
     })
