@@ -159,6 +159,7 @@ const signalName = valueThat(
 )
 
 const acceptRepeats = v.optional(v.array(name, 'must be a list of names of calls'))
+const acceptRisk = v.optional(flag)
 const failing = { ids, source: field, topic: field, key: field, all }
 
 const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
@@ -166,7 +167,10 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'messages.give-up': [failing],
   'workers.pause': [{ ids, name: field, all }],
   'workers.resume': [{ ids, name: field, all }],
-  'consumers.remove': [{ name, topic: field }, { force: v.optional(flag) }],
+  'consumers.remove': [
+    { name, topic: field },
+    { force: v.optional(flag), acceptRisk },
+  ],
   'consumers.release': [{ name, topic: field }],
   'consumers.take-over': [{ name, topic: field }],
   'consumers.rename': [{ name, topic: field }, { to: storedName(150) }],
@@ -177,19 +181,19 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'sessions.end': [{ ids }],
   'fences.reset': [{ ids }],
   'two-phase.forget': [{ ids }],
-  'dead-letters.retry': [{ ...DEAD_LETTERS, all }],
+  'dead-letters.retry': [{ ...DEAD_LETTERS, all }, { acceptRisk }],
   'dead-letters.purge': [{ ...DEAD_LETTERS, all }],
   'work.retry': [
     { ...WORK_FILTER, all },
-    { from: field, acceptRepeats },
+    { from: field, acceptRepeats, acceptRisk },
   ],
   'work.skip': [
     { ...WORK_FILTER, all },
-    { step: field, result: anything, acceptRepeats },
+    { step: field, result: anything, acceptRepeats, acceptRisk },
   ],
   'work.run': [{ ...WORK_FILTER, all }],
-  'work.abandon': [{ ...WORK_FILTER, all }],
-  'work.compensate': [{ ...WORK_FILTER, all }],
+  'work.abandon': [{ ...WORK_FILTER, all }, { acceptRisk }],
+  'work.compensate': [{ ...WORK_FILTER, all }, { acceptRisk }],
   'work.cancel': [{ ...WORK_FILTER, all }],
   'sagas.signal': [
     { ...WORK_FILTER, all },

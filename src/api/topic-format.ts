@@ -1,7 +1,6 @@
 /** Converts the events of a topic to messages and back. See docs/design/shared-brokers.md. */
 
 import { randomUUID } from 'node:crypto'
-import { errorText } from '../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
@@ -17,6 +16,7 @@ import {
 } from '../messaging/broker/record.ts'
 import { checkSize, toCheckedJson } from '../messaging/checked-json.ts'
 import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
+import { schemaRejection } from '../messaging/inbox/schema-rejection.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
 import { type EventRetention, retentionHeader } from '../messaging/queue/retention-header.ts'
 import { stripFields } from '../messaging/strip-fields.ts'
@@ -123,7 +123,7 @@ export class TopicFormat {
 
   /**
    * Returns undefined for a record that `decode` skips, and for a type that `isWanted` rejects.
-   * @throws MESSAGE_INVALID if a retry cannot succeed
+   * @throws MESSAGE_INVALID if the record cannot be read, or the schema rejects it
    */
   async toEvent(message: ReceivedMessage, isWanted: (type: string) => boolean) {
     const event =
@@ -137,7 +137,7 @@ export class TopicFormat {
       return { type: event.type, data: await this.#check(event), id: event.id || eventIdOf(message) }
     } catch (error) {
       if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
-      throw new HoldfastError('MESSAGE_INVALID', { reason: errorText(error) }, { cause: error })
+      throw schemaRejection(error)
     }
   }
 

@@ -27,6 +27,7 @@ import {
   fitsWithTopic,
   type Handler,
   type HandlerContext,
+  IGNORED,
 } from '../messaging/inbox/consumer-options.ts'
 import { idempotencyRecordOf } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
@@ -179,7 +180,8 @@ export interface TopicConsumer extends WorkDefinition {
    *
    * Order, retries and dead letters are up to your client.
    *
-   * @throws the handler's error; MESSAGE_INVALID if a retry cannot succeed; CONFIG_INVALID without any id
+   * @throws the handler's error; MESSAGE_INVALID if the record cannot be read or the schema rejects it;
+   *   CONFIG_INVALID without any id
    * @example
    * ```ts
    * await tickets.handle({ ...message, id: `${partition}/${message.offset}/${message.timestamp}` })
@@ -463,9 +465,10 @@ export function defineTopic<Tx, E extends EventSchemas>(
       const tuning = resolveOptions('topic.consumer', SingleOptions, options)
       const handler: Handler = async (open, message, context) => {
         const event = await toEvent(open, defined, message, (type) => handlers.get(type))
-        if (event === undefined) return
+        if (event === undefined) return IGNORED
         const { type, data, ...info } = event
         checkHasRun(await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context }))
+        return undefined
       }
       const defined = define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
       return defined

@@ -13,6 +13,11 @@ export const DRY_RUN: OptionSpec = {
   summary: 'show what would be affected, without changing anything',
 }
 
+export const ACCEPT_RISK: OptionSpec = {
+  type: 'boolean',
+  summary: 'go ahead despite the risks for which the command has refused',
+}
+
 export function withAdmin<T>(
   invocation: Invocation,
   use: (admin: Admin, store: Store) => Promise<T>,
@@ -24,8 +29,14 @@ export function commandAdmin(store: Store): Admin {
   return adminOf(store, { statementTimeoutMs: 30_000 })
 }
 
-export function runAs(invocation: Invocation, admin: Admin, request: ActionRequest): Promise<ActionReport> {
-  return admin.run(request, { actor: actorOf(invocation), dryRun: hasFlag(invocation, 'dry-run') })
+export function runAs(
+  invocation: Invocation,
+  admin: Admin,
+  request: ActionRequest,
+  dryRun = hasFlag(invocation, 'dry-run'),
+): Promise<ActionReport> {
+  const accepted = hasFlag(invocation, 'accept-risk') && { acceptRisk: true }
+  return admin.run({ ...request, ...accepted }, { actor: actorOf(invocation), dryRun })
 }
 
 /** Describes a result, such as "retired 2 schedules". Says so if nothing was changed. */

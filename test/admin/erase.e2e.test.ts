@@ -142,15 +142,8 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await (await job.start(hf, ADA)).cancel()
     const ids = [(await job.start(hf, ADA)).id]
     await advance(worker, 1_000)
-    for (const command of [['retry'], ['sagas', 'retry']])
-      expect((await holdfast([...command, '--all', '--dry-run', '--store', db.url])).out).toContain(
-        'debounced',
-      )
     for (let i = 0; i < 2; i++) {
-      expect(await admin.run({ action: 'work.retry', filter: { ids } }, ANN)).toMatchObject({
-        ids,
-        warnings: [expect.stringContaining('old input')],
-      })
+      expect(await admin.run({ action: 'work.retry', filter: { ids } }, ANN)).toMatchObject({ ids })
       await worker.drain()
     }
     await admin.run({ action: 'data.erase', filter: ALL }, ANN)

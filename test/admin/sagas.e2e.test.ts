@@ -196,7 +196,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     const request = { action: 'work.skip', filter: { state: 'stuck' } } as const
     const [first, second] = [await operations.plan(request, ANN), await operations.plan(request, ANN)]
-    const compensate = await operations.plan({ ...request, action: 'work.compensate' }, ANN)
+    const compensate = await operations.plan({ ...request, action: 'work.compensate', acceptRisk: true }, ANN)
     const retry = await operations.plan({ ...request, action: 'work.retry' }, ANN)
     expect(first.count).toEqual(exactly(1))
     await old.signal('go')
@@ -205,7 +205,9 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await stuck('new', 'ship')
     for (const stale of [second, compensate, retry])
       expect(await finish(operations, stale)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
-    expect(await run(operations, { action: 'work.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
+    expect(
+      await run(operations, { action: 'work.compensate', filter: { ids: ['old'] }, acceptRisk: true }),
+    ).toEqual(['done'])
     await expect(old.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 

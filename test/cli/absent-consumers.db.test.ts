@@ -96,7 +96,7 @@ describe.each(inThisRun(storeKinds))('a consumer on %s', (kind) => {
     await pass(18 * MINUTE)
     await cli('consumers rename kitchen cooks')
     expect((await alert()).out.match(/consumers remove \w+/g)).toEqual(['consumers remove cooks'])
-    await cli('consumers remove cooks')
+    await cli('consumers remove cooks --accept-risk')
     expect(await alert()).toMatchObject(QUIET)
   })
 

@@ -115,7 +115,10 @@ describeSagaStepContract('s.message to sagaHandler', async ({ shop, bank, fault,
       fault === 'outage' ? shopHas('holdfast_queue_message') : deliveries > Number(fault === 'duplicate'),
     async heal() {
       if (fault === 'outage') return worker.start()
-      await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, { actor: 'ann' })
+      await admin.run(
+        { action: 'dead-letters.retry', filter: { all: true }, acceptRisk: true },
+        { actor: 'ann' },
+      )
       return until(async () => (await admin.deadLetters())?.items.length === 0)
     },
     async settle() {

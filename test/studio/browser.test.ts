@@ -349,6 +349,7 @@ describe('actions in the studio', () => {
     await open('work?state=stuck')
     await page.getByLabel(`Select ${id}`).check()
     await button('Compensate').click()
+    await page.getByLabel('I accept the risk').check()
     await confirm('Compensate 1 saga')
     await see('All 3 that match')
     await expectOrder(id, 'cancelled')

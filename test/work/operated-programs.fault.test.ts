@@ -183,7 +183,7 @@ class Life {
     const retry = { action: 'work.retry', filter } as const
     const overrides = [
       { action: 'work.skip', filter, result: BY_HAND },
-      { action: 'work.compensate', filter },
+      { action: 'work.compensate', filter, acceptRisk: true },
     ] as const
     const request = this.#pick<ActionRequest>([
       ...(state === 'completed' ? [] : [retry, retry]),

@@ -165,7 +165,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
   } = await targets.select({ limit: max + 1 }, asOfMs)
   if (items.length + refused.length === 0) await requireKnownNames(store, request)
   const isOpen = items.length > max && targets.canContinue === true
-  const isCut = items.length + refused.length > max && !isOpen
+  const isCut = items.length + refused.length > max && targets.canContinue !== true
   return {
     selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies ActionSelection,
     isCut,
@@ -278,6 +278,7 @@ function entryOf(request: ActionRequest, actor: string, workNames: readonly stri
     filter: {
       ...request.filter,
       ...('force' in request && request.force && { force: true }),
+      ...('acceptRisk' in request && request.acceptRisk && { acceptRisk: true }),
       ...('to' in request && { to: request.to }),
       ...('name' in request && { signal: request.name }),
       ...('from' in request && { from: request.from }),

@@ -5,6 +5,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { consumerScope } from '../../messaging/consumer-id.ts'
 import {
   type ConsumerName,
+  type Removal,
   readConsumerNames,
   releaseName,
   removeConsumer,
@@ -16,6 +17,7 @@ import { readRejectedConsumers, takeOver } from '../../messaging/inbox/takeover.
 import type { GroupName } from '../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { refuseRisks } from '../../work/operator/risks.ts'
 import { IS_IN_FLIGHT, NOT_PARKED } from '../../work/rows/conditions.ts'
 import { liveRunnersFrom } from '../../work/rows/holders.ts'
 import { type EndedItem, removeWork } from '../../work/rows/removal.ts'
@@ -36,6 +38,8 @@ interface Preview {
   /** Why the action cannot be applied, or false. */
   readonly refusal: string | false
   readonly warnings: readonly string[]
+  /** The warning that the operator must accept, if any. */
+  readonly risk?: string | false
 }
 
 const STILL_RUNS = 'a process still runs it; deploy code without it first'
@@ -43,8 +47,9 @@ const STILL_RUNS = 'a process still runs it; deploy code without it first'
 export function consumersToRemove(
   { store }: Context,
   { name, topic }: ConsumerFilter,
-  force: boolean,
+  removal: Removal,
 ): Targets {
+  const { force, acceptRisk } = removal
   async function select(): Promise<Preview[]> {
     const workers = (await readWorkers(await exactReader(store))).flatMap(({ group, topic, ...worker }) =>
       group !== null && topic !== null && [worker.name, ...worker.formerNames].includes(name)
@@ -70,7 +75,7 @@ export function consumersToRemove(
         previews.push(await previewRemoval(store, consumer, name, force))
     return previews
   }
-  return previewed(select, (_, consumer) => removeConsumer(store, JSON.parse(consumer), force))
+  return previewed(select, (_, consumer) => removeConsumer(store, JSON.parse(consumer), removal), acceptRisk)
 }
 
 async function previewRemoval(
@@ -104,9 +109,8 @@ async function previewRemoval(
     `the group "${group}" keeps its events, because another store reads it or has asked for it; ` +
     `if that service is retired, run "holdfast consumers remove ${name} --force --topic ${topic}"`
 
-  const warnings = [
-    `deletes ${counted(waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${topic}"`,
-  ]
+  const deletes = `deletes ${counted(waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${topic}"`
+  const warnings = [deletes]
   if (keepsGroup) warnings.push(kept)
   else if (isForeign)
     warnings.push(`another store reads the group "${group}" or has asked for it, and loses these events`)
@@ -129,7 +133,7 @@ async function previewRemoval(
       waiting > 0 &&
       `it is still retrying ${counted(waiting, 'event')} that the other store will not receive; run the consumer here until they are finished`) ||
     (keepsGroup && !hasOwnRows && kept)
-  return { item: itemOf(consumer), refusal, warnings }
+  return { item: itemOf(consumer), refusal, warnings, risk: waiting + Number(row?.dead) > 0 && deletes }
 }
 
 export function consumersToRename({ store }: Context, { name, topic }: ConsumerFilter, to: string): Targets {
@@ -301,17 +305,25 @@ function itemOf({ topic, group }: GroupName): Item {
   return [consumerScope({ group, topic }), JSON.stringify({ topic, group })]
 }
 
-function previewed(select: () => Promise<Preview[]>, change: (...item: Item) => Promise<boolean>): Targets {
+function previewed(
+  select: () => Promise<Preview[]>,
+  change: (...item: Item) => Promise<boolean>,
+  acceptRisk = false,
+): Targets {
   return {
     ...oneByOne(async () => [], change),
     async select() {
-      const all = await select()
+      const all = (await select()).map((preview): Preview & { isRisk?: true } =>
+        preview.risk && !preview.refusal && !acceptRisk
+          ? { ...preview, ...refuseRisks([preview.risk]) }
+          : preview,
+      )
       const allowed = all.filter(({ refusal }) => refusal === false)
       return {
         items: allowed.map(({ item }) => item),
         note: null,
-        refused: all.flatMap(({ item: [id], refusal }) =>
-          refusal ? [{ id, outcome: 'skipped' as const, reason: refusal }] : [],
+        refused: all.flatMap(({ item: [id], refusal, isRisk }) =>
+          refusal ? [{ id, outcome: 'skipped' as const, reason: refusal, ...(isRisk && { isRisk }) }] : [],
         ),
         warnings: [...new Set(allowed.flatMap(({ warnings }) => warnings))],
       }

@@ -11,6 +11,7 @@ import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../store/store.ts'
 import { actOnItem, type OperatorRequest } from '../../work/operator/operator-actions.ts'
+import { refuseRisks } from '../../work/operator/risks.ts'
 import { hasAncestor, removeWithChildren } from '../../work/rows/removal.ts'
 import { cancelIfPossible } from '../../work/rows/signals.ts'
 import { ENDED_STATES, FORWARD_STATES, hasEnded, WORK_STATES } from '../../work/rows/states.ts'
@@ -59,7 +60,10 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
     case 'workers.resume':
       return workers(context, fieldsOf(request.filter), null)
     case 'consumers.remove':
-      return consumersToRemove(context, request.filter, request.force === true)
+      return consumersToRemove(context, request.filter, {
+        force: request.force === true,
+        acceptRisk: request.force === true || request.acceptRisk === true,
+      })
     case 'consumers.rename':
       return consumersToRename(context, request.filter, request.to)
     case 'consumers.release':
@@ -81,7 +85,7 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
     case 'two-phase.forget':
       return openDecisions(context, request.filter.ids)
     case 'dead-letters.retry':
-      return deadLetters(context, 'retry', fieldsOf(request.filter))
+      return deadLetters(context, 'retry', fieldsOf(request.filter), request.acceptRisk)
     case 'dead-letters.purge':
       return deadLetters(context, 'purge', fieldsOf(request.filter))
     case 'data.erase':
@@ -95,9 +99,18 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
   }
 }
 
-function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLetterViewFilter): Targets {
+const OVERTAKEN = 'newer messages of its key have been handled, and a retry may overwrite their results'
+
+function deadLetters(
+  context: Context,
+  verb: 'retry' | 'purge',
+  filter: DeadLetterViewFilter,
+  acceptRisk = false,
+): Targets {
   const { store } = context
-  const applies = allOf(verb === 'retry' && sql`retry_requested = 0`)
+  const isOpen = verb === 'retry' && sql`retry_requested = 0`
+  const keepsOrder = verb === 'retry' && !acceptRisk
+  const applies = allOf(isOpen, keepsOrder && sql`is_overtaken = 0`)
   return {
     sizes: { change: 500, batch: 500 },
     canContinue: true,
@@ -105,13 +118,23 @@ function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLett
     async select(page, asOfMs) {
       // Do not add an age filter to explicit ids. It would hide dead letters with a future timestamp.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
-      const { rows, note } = await selectRows(
-        context,
-        (reader) => scanDeadLetters({ ...reader, nowMs: asOfMs }, bounded, applies),
-        sql`1 as one`,
-        page,
-      )
-      return { items: rows.map(({ id, at_ms }) => [id, String(at_ms)]), note }
+      const selectWhere = (condition: Sql) =>
+        selectRows(
+          context,
+          (reader) => scanDeadLetters({ ...reader, nowMs: asOfMs }, bounded, condition),
+          sql`1 as one`,
+          page,
+        )
+      const { rows, note } = await selectWhere(applies)
+      const isFirstPage = page.after === undefined
+      const overtaken =
+        keepsOrder && isFirstPage ? await selectWhere(allOf(isOpen, sql`is_overtaken = 1`)) : undefined
+      const { refusal: reason, isRisk } = refuseRisks([OVERTAKEN])
+      return {
+        items: rows.map(({ id, at_ms }) => [id, String(at_ms)]),
+        note,
+        refused: overtaken?.rows.map(({ id }) => ({ id, outcome: 'skipped', reason, isRisk })) ?? [],
+      }
     },
     async change(items) {
       const ids = items.map(([id]) => id)

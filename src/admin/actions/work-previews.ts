@@ -26,8 +26,8 @@ export async function previewWork(
     const { id } = item
     const decision = decide(item, request)
     if ('refusal' in decision) {
-      const { refusal: reason, repeats } = decision
-      refused.set(id, { id, outcome: 'skipped', reason, ...(repeats && { repeats }) })
+      const { refusal: reason, ...acceptable } = decision
+      refused.set(id, { id, outcome: 'skipped', reason, ...acceptable })
     } else warnings.push(...decision.warnings.map((warning) => `${id}: ${warning}`))
   }
   return { items: items.filter(([id]) => !refused.has(id)), refused: [...refused.values()], warnings }

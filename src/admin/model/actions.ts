@@ -36,7 +36,15 @@ export interface EraseFilter {
   readonly onceScope?: string | undefined
 }
 
-interface Repeats {
+interface Risks {
+  /**
+   * Also applies the action to the items whose `ItemResult` has `isRisk`, for example a retry that may overwrite a
+   * newer result. Default false.
+   */
+  readonly acceptRisk?: boolean | undefined
+}
+
+interface Repeats extends Risks {
   /**
    * Confirms that these calls may take effect a second time. Pass the names from `ItemResult.repeats`, which
    * also lists the transactions that a job's `onFailure` has committed. Requires the `ids` filter. Default:
@@ -59,16 +67,18 @@ export type ActionRequest =
       readonly filter: ActionTarget<Ids | { readonly name: string }>
     }
   /**
-   * Deletes the waiting events and dead letters of a consumer that no process runs. If the consumer returns,
-   * it receives only later events. A consumer group on an external broker is not deleted. Unless `force` is
+   * Retires a consumer that no process runs. Its waiting events and dead letters are deleted, which needs `acceptRisk`
+   * or `force`. If the consumer returns, it receives only later events.
+   *
+   * A consumer group on an external broker is not deleted. Unless `force` is
    * true, a group in this store's queue is also kept if another store reads it, or has tried to, through
    * `databaseBroker`.
    */
-  | {
+  | ({
       readonly action: 'consumers.remove'
       readonly filter: ConsumerFilter
       readonly force?: boolean | undefined
-    }
+    } & Risks)
   /** Adds `to` as another name of the consumer. Run it before any process uses that name. */
   | { readonly action: 'consumers.rename'; readonly filter: ConsumerFilter; readonly to: string }
   /** Frees a former name after a rename. Code that uses the name afterwards is a new consumer. */
@@ -104,19 +114,25 @@ export type ActionRequest =
        */
       readonly from?: string | undefined
     } & Repeats)
-  | {
-      readonly action: 'dead-letters.retry' | 'dead-letters.purge'
-      readonly filter: ActionTarget<DeadLetterViewFilter>
-    }
+  /** Without `acceptRisk`, skips the dead letters that newer messages of their keys have overtaken. */
+  | ({ readonly action: 'dead-letters.retry'; readonly filter: ActionTarget<DeadLetterViewFilter> } & Risks)
+  | { readonly action: 'dead-letters.purge'; readonly filter: ActionTarget<DeadLetterViewFilter> }
   /**
    * `run` makes a delayed item due immediately. Limits still apply, and `totalTimeoutMs` counts from the new
-   * start. `abandon` ends an item and its children at once, in any state. It runs no code, so nothing is
-   * compensated.
+   * start.
    */
   | {
-      readonly action: 'work.run' | 'work.compensate' | 'work.cancel' | 'work.abandon' | 'work.purge'
+      readonly action: 'work.run' | 'work.cancel' | 'work.purge'
       readonly filter: ActionTarget<WorkSelection>
     }
+  /**
+   * `abandon` ends an item and its children at once, in any state. It runs no code, so nothing is compensated. Both
+   * actions need `acceptRisk` if a saga would keep an effect.
+   */
+  | ({
+      readonly action: 'work.compensate' | 'work.abandon'
+      readonly filter: ActionTarget<WorkSelection>
+    } & Risks)
   /** Treats a failing call as done. Skipping a call a second time corrects its result. */
   | ({
       readonly action: 'work.skip'
@@ -159,8 +175,7 @@ export interface ActionPlan {
    */
   readonly refused?: { readonly count: number; readonly sample: readonly ItemResult[] }
   /**
-   * One line for each risk of the action, such as repeating a side effect, leaving one uncompensated, or
-   * deleting data.
+   * One line for each consequence of the action, including the repeats and risks that the operator has accepted.
    */
   readonly warnings?: readonly string[]
 }
@@ -178,6 +193,8 @@ export interface ItemResult {
   readonly reason: string | null
   /** The calls that the operator must accept with `acceptRepeats`, if that is why the item was skipped. */
   readonly repeats?: readonly string[]
+  /** True if the item was skipped for a risk that the operator can accept with `acceptRisk`. */
+  readonly isRisk?: true
 }
 
 export type Totals = Readonly<Record<ItemResult['outcome'], number>>

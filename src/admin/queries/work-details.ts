@@ -103,7 +103,7 @@ function actionsOf(
   awaitedSignals: readonly string[],
 ): WorkAction[] {
   const isOpen = (action: 'work.retry' | 'work.skip' | 'work.compensate'): boolean => {
-    const decision = tree && decide(tree, { action })
+    const decision = tree && decide(tree, { action, acceptRisk: true })
     return decision !== undefined && (!('refusal' in decision) || decision.repeats !== undefined)
   }
   // Still offer an action that is only rejected because an attempt is running, or because several calls are failing.

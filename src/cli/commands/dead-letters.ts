@@ -8,7 +8,6 @@ import { exactReader } from '../../admin/paging/reader.ts'
 import { listDeadLetters, showDeadLetter } from '../../admin/queries/dead-letters.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import { countOvertaken } from '../../messaging/dead-letters/dead-letters.ts'
 import type { Store } from '../../store/store.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
@@ -18,7 +17,7 @@ import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
-import { describeChange, runAs, withAdmin } from '../with-admin.ts'
+import { ACCEPT_RISK, describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
 import { truncateToLine } from '../work/one-line.ts'
 
 const FILTERS: Readonly<Record<string, OptionSpec>> = {
@@ -108,7 +107,7 @@ const retry = bulkCommand({
   summary: 'redeliver dead letters after you have fixed the cause',
   description: [
     'Outbox dead letters go back to the end of their outbox. Inbox dead letters are passed to their',
-    'consumer, which must be running. The command warns if newer messages with the same key have already been handled.',
+    'consumer, which must be running. One that newer messages of its key have overtaken needs --accept-risk.',
   ].join('\n'),
   examples: [
     { line: 'holdfast dead-letters retry --topic order.placed --dry-run', does: 'count the matches first' },
@@ -147,7 +146,7 @@ function bulkCommand({
   return {
     ...about,
     positionals: ['ID...?'],
-    options: BULK_OPTIONS,
+    options: { ...BULK_OPTIONS, ...(action === 'dead-letters.retry' && { 'accept-risk': ACCEPT_RISK }) },
     run(invocation) {
       const filter = readFilter(invocation)
       const all = hasFlag(invocation, 'all')
@@ -160,21 +159,23 @@ function bulkCommand({
       const dryRun = hasFlag(invocation, 'dry-run')
       return withAdmin(invocation, async (admin, store) => {
         const missing = await findMissingIds(store, filter)
-        const overtaken = action === 'dead-letters.retry' ? await countOvertaken(store, filter) : 0
-        const { ids, unlisted = 0 } = await runAs(invocation, admin, {
-          action,
-          filter: all ? { all } : filter,
-        })
+        const report = await runAs(invocation, admin, { action, filter: all ? { all } : filter })
+        const { ids, unlisted = 0, skipped } = report
         const count = ids.length + unlisted
-        const text = describeChange(invocation, done, count, 'dead letter')
-        const warning =
-          `warning: newer messages of the same key were handled after ${overtaken} of them; ` +
-          'a retry may overwrite their results'
-        const lines = overtaken === 0 ? [text] : [text, warning]
-        const data = { count, dryRun, ...(overtaken > 0 && { overtaken }) }
-        if (missing.length === 0) return { exitCode: EXIT.ok, text: lines, data }
-        const others = missing.map((id) => `there is no such dead letter: ${id}`)
-        return { exitCode: EXIT.problem, text: [...lines, ...others], data: { ...data, missing } }
+        return {
+          exitCode: missing.length + skipped.length === 0 ? EXIT.ok : EXIT.problem,
+          text: [
+            describeChange(invocation, done, count, 'dead letter'),
+            ...describeDetails(report),
+            ...missing.map((id) => `there is no such dead letter: ${id}`),
+          ],
+          data: {
+            count,
+            dryRun,
+            ...(skipped.length > 0 && { skipped }),
+            ...(missing.length > 0 && { missing }),
+          },
+        }
       })
     },
   }

@@ -1,6 +1,6 @@
 import { type Command, listValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
-import { DRY_RUN } from '../with-admin.ts'
+import { ACCEPT_RISK, DRY_RUN } from '../with-admin.ts'
 import { bulkOptions } from '../work/filters.ts'
 import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../work/shared-commands.ts'
 
@@ -34,9 +34,10 @@ export const jobCommands: readonly Command[] = [
     name: 'jobs retry',
     summary: 'retry failed jobs, or skip the delay before the next attempt',
     description: `A job keeps its idempotency key, and does not repeat transactions that it has committed.
-If its input fails schema validation, the job runs with the stored input anyway.
+It needs --accept-risk if its input fails schema validation, or if a newer job with its key may have run.
 If its onFailure has committed a transaction, such as a refund, the retry is rejected with an error that names the transaction.`,
     options: {
+      'accept-risk': ACCEPT_RISK,
       'accept-repeat': {
         type: 'list',
         value: 'NAME',

@@ -4,7 +4,7 @@ import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, listValue, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { indentStoredText } from '../terminal-text.ts'
-import { runAs, withAdmin } from '../with-admin.ts'
+import { ACCEPT_RISK, runAs, withAdmin } from '../with-admin.ts'
 import { bulkOptions, findSelected } from '../work/filters.ts'
 import { loadSagas } from '../work/load-module.ts'
 import { actOnOneItem, bulkCommand, listCommand, purgeWork, showItem } from '../work/shared-commands.ts'
@@ -100,6 +100,7 @@ When a call is rerun, all later calls are discarded. If one of them has taken ef
       summary: 'the first step to rerun; default: the first that was compensated or has failed',
     },
     'accept-repeat': ACCEPT_REPEAT,
+    'accept-risk': ACCEPT_RISK,
   },
   request: (invocation) => ({
     action: 'work.retry',
@@ -135,6 +136,7 @@ If the saga returned without awaiting some calls, this abandons all of them, or 
     result: { type: 'string', value: 'JSON', summary: 'the result to record for the skipped step' },
     step: { type: 'string', value: 'STEP', summary: 'the call to skip or correct, if there are several' },
     'accept-repeat': ACCEPT_REPEAT,
+    'accept-risk': ACCEPT_RISK,
   },
   examples: [{ line: 'holdfast sagas skip order-17', does: 'resume after you have made the refund by hand' }],
   run: (invocation) => {
@@ -149,9 +151,10 @@ If the saga returned without awaiting some calls, this abandons all of them, or 
 const compensateCommand: Command = {
   name: 'sagas compensate',
   summary: 'compensate a stuck saga, even if it has passed its pivot',
-  description: 'The pivot and later steps have no compensation, so they keep their effects.',
+  description:
+    'The pivot and later steps have no compensation, so they keep their effects, which needs --accept-risk.',
   positionals: ['ID'],
-  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
+  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS, 'accept-risk': ACCEPT_RISK },
   examples: [
     { line: 'holdfast sagas compensate order-17', does: 'reverse all steps that have a compensation' },
   ],
@@ -162,11 +165,14 @@ const abandonCommand: Command = {
   name: 'sagas abandon',
   summary: 'terminate a saga and its children immediately, without compensating them',
   description:
-    "This works without a worker or the saga's code. All effects remain, so you have to undo them manually.",
+    "This works without a worker or the saga's code. All effects remain, which needs --accept-risk, and you have to undo them manually.",
   positionals: ['ID'],
-  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
+  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS, 'accept-risk': ACCEPT_RISK },
   examples: [
-    { line: 'holdfast sagas abandon order-17 --dry-run', does: 'list the effects that would remain' },
+    {
+      line: 'holdfast sagas abandon order-17',
+      does: 'abandon a saga, or list the effects that would remain',
+    },
   ],
   run: (invocation) => actOnOneItem(invocation, { action: 'work.abandon' }, 'abandoned'),
 }

@@ -10,7 +10,15 @@ import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } 
 import { STORE_OPTIONS } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
-import { changeCommand, DRY_RUN, describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
+import {
+  ACCEPT_RISK,
+  changeCommand,
+  DRY_RUN,
+  describeChange,
+  describeDetails,
+  runAs,
+  withAdmin,
+} from '../with-admin.ts'
 
 const retryCommand: Command = {
   name: 'retry',
@@ -25,6 +33,7 @@ const retryCommand: Command = {
       type: 'boolean',
       summary: 'select all dead letters and stuck or failed work; required if you pass no filter',
     },
+    'accept-risk': ACCEPT_RISK,
     'dry-run': DRY_RUN,
   },
   examples: [
@@ -207,19 +216,20 @@ const consumerCommands: readonly Command[] = [
   },
   {
     name: 'consumers remove',
-    summary: 'delete the waiting events and dead letters of a retired consumer',
+    summary: 'stop keeping events for a retired consumer',
     description:
       'Run this once no process runs the consumer. If you bring the consumer back, it does not handle any event twice.',
     positionals: ['NAME'],
     options: {
       ...CONSUMER_OPTIONS,
+      'accept-risk': { type: 'boolean', summary: 'also delete waiting events and dead letters' },
       force: {
         type: 'boolean',
         summary: "also delete a group that another store reads from this store's queue",
       },
     },
     examples: [
-      { line: 'holdfast consumers remove crm --dry-run', does: 'count what would be deleted' },
+      { line: 'holdfast consumers remove crm', does: 'remove a consumer for which nothing waits' },
       { line: 'holdfast consumers remove crm --force', does: 'delete the events of a retired service' },
     ],
     run: (invocation) =>

@@ -7,7 +7,6 @@ import { readWorkDetails } from '../../admin/queries/work-details.ts'
 import { countWork, listWork, listWorkById, searchAllWork } from '../../admin/queries/work-list.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { printable } from '../../core/text/printable.ts'
-import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { printCauses } from '../error-text.ts'
@@ -120,10 +119,7 @@ export function actOnOneItem(
     const {
       warnings = [],
       skipped: [refused],
-    } = await admin.run({ ...request, filter } as ActionRequest, {
-      actor: actorOf(invocation),
-      dryRun: true,
-    })
+    } = await runAs(invocation, admin, { ...request, filter } as ActionRequest, true)
     if (refused !== undefined)
       throw new HoldfastError('WORK_STATE', { reason: `${noun} "${id}" ${refused.reason}` })
     if (hasFlag(invocation, 'dry-run'))

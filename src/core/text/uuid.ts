@@ -1,8 +1,19 @@
-import { createHash } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
 
 /** Returns the same UUID for the same text, as the Python package does. */
 export function hashToUuid(text: string): string {
   return toUuid(createHash('sha256').update(text).digest())
+}
+
+let lastMicros = 0
+
+/** Returns a UUID that sorts after all those that this process has created before. It begins with the time. */
+export function ascendingUuid(nowMs: number): string {
+  lastMicros = Math.max(lastMicros + 1, Math.trunc(nowMs) * 1_000)
+  const bytes = randomBytes(16)
+  bytes.writeUIntBE(Math.trunc(lastMicros / 1_000), 0, 6)
+  bytes.writeUInt16BE(lastMicros % 1_000, 6)
+  return toUuid(bytes)
 }
 
 /** Formats the bytes as a version 8 UUID (RFC 9562). */

@@ -43,17 +43,6 @@ export function matching(
   return sql.join(clauses, ' and ')
 }
 
-/** Counts the matching dead letters for which a newer message with the same key has already been handled. */
-export async function countOvertaken(store: Store, filter: DeadLetterFilter): Promise<number> {
-  const [row] = await store.read<{ found: unknown }>(sql`
-    select count(*) as found
-    from ${store.table('dead_letter')}
-    where ${matching(store, filter)}
-      and is_overtaken = 1
-      and retry_requested = 0`)
-  return Number(row?.found)
-}
-
 interface Locked {
   readonly id: string
   readonly source: string

@@ -1,5 +1,5 @@
-import { randomUUID } from 'node:crypto'
 import { recordError } from '../../core/error-record.ts'
+import { ascendingUuid } from '../../core/text/uuid.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
@@ -47,7 +47,7 @@ export async function putDeadLetters(
   const { store } = tx
   const rows = deadLetters.map(({ source, message, attempts, error, partition = null }) => {
     return [
-      randomUUID(),
+      ascendingUuid(store.clock.now()),
       source,
       partition,
       attempts,

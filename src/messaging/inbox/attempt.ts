@@ -11,7 +11,7 @@ import type { Life } from '../../primitives/worker/background.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { untilVisible } from '../../store/transaction/citus-visibility.ts'
 import { claim } from '../queue/claim.ts'
-import type { ResolvedConsumer } from './consumer-options.ts'
+import { IGNORED, type ResolvedConsumer } from './consumer-options.ts'
 import { deleteAttempts } from './crash-records.ts'
 import { markOvertaken } from './dead-letter-statements.ts'
 import { type Fallback, runOrFallBack } from './fallback.ts'
@@ -144,12 +144,13 @@ export class Attempts {
     if (fresh.length > 0) {
       const received = fresh.map(({ message }) => receive(message, this.#options))
       const context = { signal: tx.signal, attempt: first.attempt }
-      await call([tx], () =>
+      const result = await call([tx], () =>
         handler === undefined
           ? batchHandler?.(tx, received, context)
           : handler(tx, received[0] as ReceivedMessage, context),
       )
-      if (source.deadKeys.size > 0 || first.retried !== undefined)
+      const mayOvertake = result !== IGNORED && this.#options.whileRetrying === 'block'
+      if (mayOvertake && (source.deadKeys.size > 0 || first.retried !== undefined))
         await markOvertaken(tx, group, source.deadKeys, fresh)
     }
     await failpoint('inbox.handle.worked')

@@ -250,20 +250,40 @@ export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
   } satisfies Record<string, Sql>
 }
 
+export interface Removal {
+  readonly force: boolean
+  readonly acceptRisk: boolean
+}
+
 /**
  * Deletes all waiting work of a consumer in one transaction. Its names, its position and its idempotency
  * records stay. Without `force`, its group in the queue also stays if another store reads it or has tried to
- * subscribe to it. Returns false if a process of this store runs the consumer.
+ * subscribe to it. Returns false if a process of this store runs the consumer, or if events would be lost without
+ * `acceptRisk`.
  */
-export function removeConsumer(store: Store, consumer: GroupName, force: boolean): Promise<boolean> {
-  const { held, foreignGroup, parked, dead, attempts, sessions, pause } = rowsOfConsumer(store, consumer)
+export function removeConsumer(
+  store: Store,
+  consumer: GroupName,
+  { force, acceptRisk }: Removal,
+): Promise<boolean> {
+  const { held, foreignGroup, queued, parked, dead, attempts, sessions, pause } = rowsOfConsumer(
+    store,
+    consumer,
+  )
   const lease = store.table('lease')
   const scope = consumerScope(consumer)
   async function remove(tx: Transaction): Promise<boolean> {
     await lockTopic(tx, consumer.topic)
     // The locks keep a process from acquiring a partition until the commit.
     await tx.query(sql`select 1 from ${lease} where scope = ${scope}${store.dialect.forUpdate()}`)
-    if ((await tx.query(sql`select 1 from ${held}`)).length > 0) return false
+    const hasAny = async (rows: Sql) => (await tx.query(sql`select 1 from ${rows} limit 1`)).length > 0
+    if (await hasAny(held)) return false
+    // Another store cannot take over the group before this commit, because it would need the topic's lock
+    // too.
+    const deletesGroup = force || !(await hasAny(foreignGroup))
+    if (!acceptRisk)
+      for (const rows of [parked, dead, ...(deletesGroup ? [queued] : [])])
+        if (await hasAny(rows)) return false
     await tx.execute(sql`update ${lease} set owner = ${REMOVED}, until_ms = 0 where scope = ${scope}`)
     for (const rows of [parked, dead, attempts, sessions, pause]) await tx.execute(sql`delete from ${rows}`)
     await tx.execute(sql`
@@ -271,10 +291,7 @@ export function removeConsumer(store: Store, consumer: GroupName, force: boolean
       set other_store_mark = null, rejected_at_ms = null
       where topic = ${consumer.topic}
         and group_name = ${consumer.group}`)
-    // Another store cannot take over the group before this commit, because it would need the topic's lock
-    // too.
-    if (force || (await tx.query(sql`select 1 from ${foreignGroup}`)).length === 0)
-      await deleteGroup(tx, consumer)
+    if (deletesGroup) await deleteGroup(tx, consumer)
     return true
   }
   return store.transaction(remove, { isolation: 'read-committed', timeoutMs: REMOVE_MS })

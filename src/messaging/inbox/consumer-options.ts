@@ -29,6 +29,9 @@ export interface HandlerContext {
   readonly attempt: number
 }
 
+/** The result of a handler that has called no code of the application, so that the message has overtaken nothing. */
+export const IGNORED = Symbol('ignored')
+
 /**
  * Handles one message in one transaction. The same transaction marks the message as handled, so everything
  * that you write or publish through `tx` takes effect only once.

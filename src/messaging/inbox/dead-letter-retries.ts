@@ -11,6 +11,9 @@
  *    with the new reason. If a shutdown, a lost lease or a store failure interrupts the attempt, the request
  *    is restored.
  *
+ * If the consumer handles a newer message of the key first, the dead letter is *overtaken*, and its request is
+ * withdrawn. A request for an overtaken dead letter thus always comes from an operator who has accepted the risk.
+ *
  * The same poll finds an operator's requests for parked messages.
  *
  * A dead letter of an outbox returns differently: `retry` moves it back to the end of the `outbox` table, and
@@ -66,11 +69,12 @@ export async function retryDeadLetters(
     ids.add(id)
     return new Promise((resolve) => {
       consumer.scheduler.acceptRetried(source, message, {
+        id,
         attempts,
-        begin: () => takeRequest(store, id, source.signal),
-        claim: (tx) => removeDeadLetter(tx, id),
+        begin: () => takeRequest(store, deadLetter, source.signal),
+        claim: (tx) => removeDeadLetter(tx, deadLetter),
         failed: (error) => store.transaction((tx) => recordFailedRetry(tx, id, error)),
-        interrupted: () => store.transaction((tx) => restoreRequest(tx, id)),
+        interrupted: () => store.transaction((tx) => restoreRequest(tx, deadLetter)),
         ended() {
           ids.delete(id)
           resolve()

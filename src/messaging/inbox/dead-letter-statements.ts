@@ -1,7 +1,7 @@
 import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { byIndex } from '../../store/sql/planner.ts'
-import { sql } from '../../store/sql/sql.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { inboxSource } from '../consumer-id.ts'
@@ -71,8 +71,8 @@ export async function readDeadKeys(
 }
 
 /**
- * Marks older dead letters with the same keys as these messages as overtaken, so that operators know that
- * retrying them would be out of order.
+ * Marks older dead letters with the same keys as these messages as overtaken, and withdraws the requests for their
+ * retries. The ids of dead letters ascend, so they order the messages that were published in one millisecond.
  */
 export async function markOvertaken(
   tx: BegunTransaction,
@@ -83,10 +83,11 @@ export async function markOvertaken(
   for (const { message, retried } of works) {
     const { key, topic, publishedAtMs } = message
     if (key === null || (retried === undefined && !deadKeys.has(key))) continue
-    const isOlder = retried === undefined ? sql`` : sql` and published_at_ms < ${publishedAtMs}`
+    const isOlder =
+      retried === undefined ? sql`` : sql` and (published_at_ms, id) < (${publishedAtMs}, ${retried.id})`
     await tx.execute(sql`
       update ${tx.store.table('dead_letter')}
-      set is_overtaken = 1
+      set is_overtaken = 1, retry_requested = 0
       where ${matching(tx.store, { source: inboxSource(group), topic, key })}
         and is_overtaken = 0
         ${isOlder}`)
@@ -129,7 +130,10 @@ export interface RequestedDeadLetter {
   readonly partition: number
   /** The number of earlier attempts. */
   readonly attempts: number
+  readonly isOvertaken: boolean
 }
+
+type RequestId = Pick<RequestedDeadLetter, 'id' | 'isOvertaken'>
 
 interface FindOptions {
   readonly group: string
@@ -170,48 +174,48 @@ async function readDeadLetters(
   ids: readonly string[],
   partitions: number,
 ): Promise<RequestedDeadLetter[]> {
-  const rows = await tx.query<MessageRow & { id: string; attempts: number; partition_no: number | null }>(sql`
-    select id, attempts, partition_no, message_id, topic, message_key, payload, headers, published_at_ms
+  const rows = await tx.query<
+    MessageRow & { id: string } & Record<'attempts' | 'partition_no' | 'is_overtaken', unknown>
+  >(sql`
+    select
+      id, attempts, partition_no, is_overtaken, message_id, topic, message_key, payload, headers, published_at_ms
     from ${tx.store.table('dead_letter')}
-    where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}`)
-  return rows
-    .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
-    .map((row) => ({
-      id: row.id,
-      partition: Number(row.partition_no) % partitions,
-      attempts: Number(row.attempts),
-      message: messageOfInboxRow(row),
-    }))
+    where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}
+    order by published_at_ms, id`)
+  return rows.map((row) => ({
+    id: row.id,
+    partition: Number(row.partition_no) % partitions,
+    attempts: Number(row.attempts),
+    isOvertaken: Number(row.is_overtaken) === 1,
+    message: messageOfInboxRow(row),
+  }))
 }
 
 /**
  * Clears the retry request before the handler starts, so that one request can cause at most one crash.
- * Returns undefined if the request no longer exists.
+ * Returns false if the request no longer exists.
  */
-export async function takeRequest(
-  store: Store,
-  id: string,
-  signal: AbortSignal,
-): Promise<{ isOvertaken: boolean } | undefined> {
-  const [row] = await store.transaction(
+export async function takeRequest(store: Store, request: RequestId, signal: AbortSignal): Promise<boolean> {
+  const changed = await store.transaction(
     (tx) =>
-      tx.query(sql`
+      tx.execute(sql`
         update ${store.table('dead_letter')}
         set retry_requested = 0, attempts = attempts + 1
-        where id = ${id}
-          and retry_requested = 1
-        returning is_overtaken`),
+        where ${isUnchanged(request)}
+          and retry_requested = 1`),
     { signal },
   )
-  return row && { isOvertaken: Number(row.is_overtaken) === 1 }
+  return changed === 1
 }
 
 /**
  * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, so the retry
  * cannot take effect twice. A new idempotency record is therefore not needed.
  */
-export async function removeDeadLetter(tx: Transaction, id: string): Promise<boolean> {
-  return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1
+export async function removeDeadLetter(tx: Transaction, request: RequestId): Promise<boolean> {
+  return (
+    (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where ${isUnchanged(request)}`)) === 1
+  )
 }
 
 /** Records the error of a failed retry. The dead letter is not retried until an operator asks again. */
@@ -227,10 +231,15 @@ export async function recordFailedRetry(tx: Transaction, id: string, error: unkn
 }
 
 /** Marks the dead letter for a retry again. Call it if the attempt was interrupted. */
-export async function restoreRequest(tx: Transaction, id: string): Promise<void> {
+export async function restoreRequest(tx: Transaction, request: RequestId): Promise<void> {
   await tx.execute(sql`
     update ${tx.store.table('dead_letter')}
     set retry_requested = 1, attempts = attempts - 1
-    where id = ${id}
+    where ${isUnchanged(request)}
       and retry_requested = 0`)
+}
+
+/** Matches the dead letter, unless it has been overtaken since the request was read. */
+function isUnchanged({ id, isOvertaken }: RequestId): Sql {
+  return sql`id = ${id} and is_overtaken = ${Number(isOvertaken)}`
 }

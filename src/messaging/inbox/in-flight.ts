@@ -45,11 +45,13 @@ export interface InFlightMessage {
 
 /** The callbacks for handling a retried dead letter. See dead-letter-retries.ts. */
 export interface DeadLetterRetry {
+  /** The id of the dead letter. */
+  readonly id: string
   /** The number of earlier attempts. */
   readonly attempts: number
-  /** Called right before the handler. Returns undefined if the dead letter is no longer marked for a retry. */
-  begin(): Promise<{ readonly isOvertaken: boolean } | undefined>
-  /** Deletes the dead letter in the handler's transaction. Returns false if it no longer exists. */
+  /** Called right before the handler. Returns false if the dead letter is no longer marked for a retry. */
+  begin(): Promise<boolean>
+  /** Deletes the dead letter in the handler's transaction. Returns false if it is gone, or has just been overtaken. */
   claim(tx: Transaction): Promise<boolean>
   /** Called if the handler has failed. */
   failed(error: unknown): Promise<void>

@@ -23,6 +23,7 @@ import {
 } from './in-flight.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
+import { isPermanentlyInvalid } from './schema-rejection.ts'
 
 export interface HandlerTotals {
   handled: number
@@ -172,8 +173,7 @@ export class HandlerRunner {
     evidence: Evidence,
   ): Promise<Disposition> {
     const { retry, whileRetrying } = this.#options
-    const isInvalid =
-      (isHoldfastError(error, 'MESSAGE_INVALID') || mustNotRunAgain(error)) && !source.signal.aborted
+    const isInvalid = (isPermanentlyInvalid(error) || mustNotRunAgain(error)) && !source.signal.aborted
     // The handler must not run again, even if the dead letter cannot be stored now.
     if (mustNotRunAgain(error)) work.abandoned = error
     const cause = isInvalid ? 'callback' : await this.#findCause(source, work, error, evidence)
@@ -348,10 +348,7 @@ export class HandlerRunner {
     const { log } = this.#life
     const evidence: Evidence = { hasBegun: false }
     try {
-      const request = await retried.begin()
-      if (request === undefined) return { kind: 'settled' }
-      if (request.isOvertaken)
-        log.warn('retrying a dead letter although newer messages of its key were handled', logFieldsOf(work))
+      if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
       this.#count([work], await this.#attempts.run(source, [work], evidence))
       await failpoint('inbox.retry.committed')

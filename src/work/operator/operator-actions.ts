@@ -22,8 +22,12 @@ import { ABANDONED, type CallRow, givenUpPosition, INPUT_CHECK, markerRow, STAGE
 import { announceAbandonment, announceEnd } from '../rows/signals.ts'
 import { encodeWorkResult, UnstorableResult } from '../rows/value.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
+import { refuseRisks } from './risks.ts'
 
-export type OperatorRequest = { readonly acceptRepeats?: readonly string[] | undefined } & (
+export type OperatorRequest = {
+  readonly acceptRepeats?: readonly string[] | undefined
+  readonly acceptRisk?: boolean | undefined
+} & (
   | { readonly action: 'work.retry'; readonly from?: string | undefined }
   | { readonly action: 'work.skip'; readonly step?: string | undefined; readonly result?: unknown }
   | { readonly action: 'work.compensate' | 'work.abandon' }
@@ -38,11 +42,14 @@ interface Refusal {
    * accepts that, with `acceptRepeats`.
    */
   readonly repeats?: readonly string[]
+  readonly isRisk?: true
 }
 
 interface Approval {
   /** One line for each effect that the action may repeat, or may leave uncompensated. */
   readonly warnings: readonly string[]
+  /** Further warnings, which the operator must accept. See risks.ts. */
+  readonly risks?: readonly string[]
   apply(tx: Transaction): Promise<void>
 }
 
@@ -54,6 +61,13 @@ export async function actOnItem(tx: Transaction, id: string, request: OperatorRe
 }
 
 export function decide(item: JournalTree, request: OperatorRequest): Decision {
+  const decision = decideAction(item, request)
+  if ('refusal' in decision || !decision.risks?.length) return decision
+  if (request.acceptRisk !== true) return refuseRisks(decision.risks)
+  return { ...decision, warnings: [...decision.warnings, ...decision.risks] }
+}
+
+function decideAction(item: JournalTree, request: OperatorRequest): Decision {
   if (item.isErased) return { refusal: 'cannot run again, because its data was erased' }
   switch (request.action) {
     case 'work.retry':
@@ -104,7 +118,8 @@ function decideRetry(item: JournalTree, from: string | undefined, accepted?: rea
 
 function runAsStored(item: JournalTree): Approval {
   return {
-    warnings: ['runs with its stored input, although the schema of a worker has rejected it'],
+    warnings: [],
+    risks: ['runs with its stored input, although the schema of a worker has rejected it'],
     async apply(tx) {
       await tx.execute(sql`
         update ${tx.store.table('work')}
@@ -152,24 +167,26 @@ const ATTEMPT_RUNS: Refusal = {
 const STAYS_REVERSED = "neither that nor the job's committed transactions will run again"
 
 function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
-  const { item, refusal, repeats, reversals } = plan
+  const { item, refusal, repeats, reversals, reusers } = plan
   if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
   const unaccepted = (steps: readonly string[]): string =>
     steps.flatMap((step) => (accepted.includes(step) ? [] : `"${step}"`)).join(', ')
-  const risks = [
+  const problems = [
     unaccepted(repeats) && `may repeat the effect of ${unaccepted(repeats)}, which was not compensated`,
     unaccepted(reversals) && `has committed ${unaccepted(reversals)} in onFailure, and ${STAYS_REVERSED}`,
-  ].filter((risk) => risk !== '')
-  if (risks.length > 0)
+    unaccepted(reusers) &&
+      `would run ${unaccepted(reusers)} again with the ids under which it was compensated`,
+  ].filter((problem) => problem !== '')
+  if (problems.length > 0)
     return {
-      refusal: `${risks.join(', and ')}; check each, then accept it with --accept-repeat`,
-      repeats: [...repeats, ...reversals],
+      refusal: `${problems.join(', and ')}; check each, then accept it with --accept-repeat`,
+      repeats: [...repeats, ...reversals, ...reusers],
     }
   const warnings = [
     ...repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`),
     ...reversals.map((step) => `has committed "${step}" in onFailure, and ${STAYS_REVERSED}`),
   ]
-  for (const step of plan.reusers)
+  for (const step of reusers)
     warnings.push(
       `"${step}" was compensated, and runs again with the ids that it had before, because a call that is not rerun may also have used them`,
     )
@@ -177,13 +194,10 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
     warnings.push(
       'keeps its idempotency key, and repeats none of its transactions; start a new job if you need that',
     )
-  // Only an item that has ended needs this warning. An unfinished item still runs before the newer items of
-  // its key.
-  if (item.isDeduplicated && item.hasEnded)
-    warnings.push(
-      'is debounced or unique, but runs with its old input, and may overlap or overwrite the work of a newer start',
-    )
-  return { warnings, apply: (tx) => restart(tx, plan) }
+  const risks = item.isOvertaken
+    ? ['runs with its old input, and may overwrite the work of a newer start with its key']
+    : []
+  return { warnings, risks, apply: (tx) => restart(tx, plan) }
 }
 
 /** Skips the rest of the retry delay, so that the next attempt is due now. */
@@ -381,12 +395,16 @@ function decideCompensation(item: JournalTree): Decision {
   if (item.calls.some(({ kind }) => kind === 'compensate'))
     return { refusal: 'is already compensating; retry it instead' }
   const pivot = item.calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
-  const riskOf = ({ beginOrder, stage }: CallRow): string =>
+  const isFinal = ({ beginOrder, stage }: CallRow): boolean =>
     beginOrder >= (pivot?.beginOrder ?? Infinity) || stage === STAGE.confirmed
-      ? 'keeps its effect'
-      : 'keeps its effect unless it has a compensation'
+  const describe = (rows: readonly CallRow[], fate: string): string[] =>
+    rows.flatMap((row) => effectsOf(item, row)).map((step) => `"${step}" ${fate}`)
   return {
-    warnings: item.calls.flatMap((row) => effectsOf(item, row).map((step) => `"${step}" ${riskOf(row)}`)),
+    warnings: describe(
+      item.calls.filter((row) => !isFinal(row)),
+      'keeps its effect unless it has a compensation',
+    ),
+    risks: describe(item.calls.filter(isFinal), 'keeps its effect'),
     async apply(tx) {
       const error = byOperator('Operator', 'an operator forced it to compensate')
       await insertDecision(
@@ -405,10 +423,14 @@ function decideCompensation(item: JournalTree): Decision {
  */
 function decideAbandonment(item: JournalTree): Decision {
   if (item.hasEnded) return { refusal: `is already ${item.state}` }
-  const effects = item.calls.flatMap((row) => effectsOf(item, row))
+  const effects = item.calls
+    .flatMap((row) => effectsOf(item, row))
+    .map((step) => `"${step}" is not compensated, and keeps any effect that it has`)
   return {
+    // A job has no compensation that could be lost.
+    risks: item.isJob ? [] : effects,
     warnings: [
-      ...effects.map((step) => `"${step}" is not compensated, and keeps any effect that it has`),
+      ...(item.isJob ? effects : []),
       ...(item.isHeld ? ['is in the memory of a worker, whose current attempt may still take effect'] : []),
     ],
     apply: (tx) => abandon(tx, item),

@@ -87,11 +87,12 @@ export function mayUseIds({ kind }: CallRow): boolean {
 
 /**
  * True if the latest retry keeps a result of `s.id()` that this call can see: one from the call's own branch,
- * or from a branch around it.
+ * or from a branch around it. If the code has drawn a newer id before the call, the call is taken to use that one.
  */
-export function seesKeptIds(seeds: CallRow | undefined, { position }: CallRow): boolean {
+export function seesKeptIds(seeds: CallRow | undefined, row: CallRow): boolean {
   const { counts = {} } = readKeptDraws(seeds ? [seeds] : []).at(-1)?.id ?? {}
-  return Object.keys(counts).some((path) => position.startsWith(path))
+  if (row.idsDrawn > (counts[pathOf(row)] ?? 0)) return false
+  return Object.keys(counts).some((path) => row.position.startsWith(path))
 }
 
 function prefixOf(calls: readonly CallRow[], users: readonly CallRow[]): Prefix {

@@ -8,7 +8,7 @@ import { holdfast } from '../../cli/run.ts'
 import { freshShop, Order, type openShop, record } from '../messages/shop.ts'
 
 const by = { actor: 'ada' }
-const remove = { action: 'consumers.remove', filter: { name: 'crm' } } as const
+const remove = { action: 'consumers.remove', filter: { name: 'crm' }, acceptRisk: true } as const
 const rename = (name: string, to: string) => ({ action: 'consumers.rename', filter: { name }, to }) as const
 
 function setUp({ hf, orders, ...shop }: ReturnType<typeof openShop>) {

@@ -423,7 +423,10 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       'runs a %s with its stored input if an operator retries it with the filter %j',
       async ([type, filter]) => {
         const { admin, seen, next, handle } = await refused(type)
-        await admin.run({ action: 'work.retry', filter }, ADA)
+        expect((await admin.run({ action: 'work.retry', filter }, ADA)).skipped).toMatchObject([
+          { isRisk: true },
+        ])
+        await admin.run({ action: 'work.retry', filter, acceptRisk: true }, ADA)
         await next.worker.drain()
         expect([await handle.state(), seen]).toEqual(['completed', [{ cents: 1 }]])
       },

@@ -10,7 +10,6 @@ import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { holdfast as onPg } from '../../../src/integrations/libraries/pg.ts'
 import type { OwnTransaction } from '../../../src/store/store.ts'
-import { holdfast as runCommand } from '../../cli/run.ts'
 import { freshShop, Order, openShop, record } from './shop.ts'
 
 type Shop = ReturnType<typeof openShop>
@@ -194,27 +193,6 @@ describe.each(storeKinds)('a consumer on %s', (kind) => {
     const byKey = (await shop.effects()).sort((a, b) => a.charCodeAt(0) - b.charCodeAt(0))
     expect(byKey).toEqual(['a1', 'a2', 'b1', 'b2', 'c1', 'c2'])
     expect([lines, worker.health().state]).toEqual([['could not handle messages; retrying'], 'working'])
-  })
-
-  it('warns an operator who retries a dead letter if newer messages with its key were already handled', async () => {
-    const { lines, log } = warnings()
-    const shop = await freshShop(kind, { log })
-    let isBroken = true
-    const placed = (tx: OwnTransaction, { id, n }: { id: string; n: number }) =>
-      isBroken && n === 1 ? Promise.reject(new Error('no')) : record(tx, `${id}${n}`)
-    const worker = shop.hf.worker([shop.orders.consumer('c', { placed }, { retry: { maxAttempts: 1 } })])
-    for (const id of 'abc') await place(shop, id)
-    await place(shop, 'a', 2)
-    await worker.drain()
-    await place(shop, 'b', 2) // after a restart
-    await worker.drain()
-    const retry = async (...given: string[]) =>
-      (await runCommand(['dead-letters', 'retry', ...given, '--store', shop.url])).out
-    expect(await retry('--key', 'c', '--dry-run')).not.toContain('warning')
-    isBroken = false
-    expect(await retry('--all')).toContain('newer messages of the same key were handled after 2 of them')
-    await worker.drain()
-    expect(lines.filter((line) => line.includes('newer messages'))).toHaveLength(2)
   })
 })
 

@@ -88,14 +88,14 @@ describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
     expect(await effects()).toEqual(['paid', 'placed'])
   })
 
-  it("turns an event into a dead letter if the consumer's schema rejects it", async () => {
+  it("turns an event into a dead letter if the consumer's schema rejects it in every attempt", async () => {
     const { hf, orders } = await freshShop(kind)
     const strict = hf.topic('orders', { events: { placed: v.object({ sku: v.string() }) }, key: () => 'k' })
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
-    await hf.worker([strict.consumer('c', { placed() {} })]).drain()
+    await hf.worker([strict.consumer('c', { placed() {} }, { retry: { maxAttempts: 2 } })]).drain()
     const { store } = internalsOf('test', hf)
     const rows = await store.read(sql`select attempts, payload from ${store.table('dead_letter')}`)
-    expect(rows).toEqual([{ attempts: 1, payload: '{"type":"placed","data":{"id":"a","n":1}}' }])
+    expect(rows).toEqual([{ attempts: 2, payload: '{"type":"placed","data":{"id":"a","n":1}}' }])
   })
 })
 

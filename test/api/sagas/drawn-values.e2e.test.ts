@@ -39,17 +39,17 @@ async function retryTwice(hf: Hf, program: Program) {
   const order = hf.saga('order', (s) => program(s, pay, ship, child))
   const worker = hf.worker([order, child] as WorkDefinition[])
   const { id, state } = await order.start(hf, undefined)
-  const warnings: string[] = []
+  const refusals: unknown[] = []
   for (let retry = 0; retry < 2; retry++) {
     await worker.drain()
     const report = await createAdmin(hf).run(
       { action: 'work.retry', filter: { ids: [id] } },
       { actor: 'ann' },
     )
-    warnings.push(...(report.warnings ?? []))
+    refusals.push(...report.skipped.map(({ reason }) => reason))
   }
   await worker.drain()
-  return { state: await state(), payments: [...payments.values()], warnings }
+  return { state: await state(), payments: [...payments.values()], refusals }
 }
 
 const NEW_VALUE: Record<string, Program> = {
@@ -126,14 +126,14 @@ describe.each(storeKinds)('the values of s.id() and s.random() after a retry, on
     ])
   })
 
-  it('cause a warning if a compensated step must reuse its id, because a step that is not repeated used the same id', async () => {
+  it('stop a retry if a compensated step must reuse its id, because a step that is not repeated used the same id', async () => {
     const { hf } = await freshShop(kind)
-    const { warnings } = await retryTwice(hf, async (s, pay, ship) => {
+    const { refusals } = await retryTwice(hf, async (s, pay, ship) => {
       const name = s.id()
       await s.step('note', name, () => {})
       await pay(s, name)
       await ship(s)
     })
-    expect(warnings[0]).toContain('"pay" was compensated, and runs again with the ids')
+    expect(refusals[0]).toContain('would run "pay" again with the ids')
   })
 })

@@ -62,6 +62,8 @@ const STATES: Row[] = [
 const FIELDS: Partial<Record<WorkAction, object>> = {
   'work.retry': { from: 'label', acceptRepeats: ['label'] },
   'sagas.signal': { name: 'never' },
+  'work.abandon': { acceptRisk: true },
+  'work.compensate': { acceptRisk: true },
 }
 
 describe.each(storeKinds)('an operator on %s', (kind) => {
@@ -136,7 +138,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
     const [admin, worker, filter] = [createAdmin(hf), hf.worker([parent, child]), { ids: ['a'] }]
     const order = await parent.start(hf, undefined, { id: 'a' })
     await worker.drain()
-    const { warnings } = await admin.run({ action: 'work.abandon', filter }, ANN)
+    const { warnings } = await admin.run({ action: 'work.abandon', filter, acceptRisk: true }, ANN)
     await worker.drain()
     expect(warnings).toEqual([expect.stringContaining('"child/pay" is not compensated')])
     await expect(order.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED', outcome: 'unknown' })

@@ -88,7 +88,7 @@ describe.each(inThisRun(storeKinds))('a saga on %s', (kind) => {
     const order = hf.saga('order', async (s) => (await s.pivot('charge', () => {})).receive('never'))
     const handle = await order.start(hf)
     await hf.worker([order]).drain()
-    await createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [handle.id] } }, ADA)
+    await createAdmin(hf).run({ action: 'work.abandon', filter: { ids: [handle.id] }, acceptRisk: true }, ADA)
     expect(await handle.state()).toBe('cancelled')
   })
 })

@@ -96,7 +96,9 @@ describe('the children of a saga', () => {
       await hf.worker([billing, invoice, mail], WORKER).drain()
       const tripsOf = (id: string) =>
         mostTripsDuring(async () =>
-          expect(await createAdmin(hf).run({ action, filter: { ids: [id] } }, ANN)).toMatchObject({
+          expect(
+            await createAdmin(hf).run({ action, filter: { ids: [id] }, acceptRisk: true }, ANN),
+          ).toMatchObject({
             ids: [id],
           }),
         )

@@ -138,7 +138,8 @@ async function retryDeadLetters(): Promise<void> {
     const admin = createAdmin(hf)
     const { items = [] } = (await admin.deadLetters()) ?? {}
     const ids = items.filter((item) => !item.retryRequested).map((item) => item.id)
-    if (ids.length > 0) await admin.run({ action: 'dead-letters.retry', filter: { ids } }, { actor: 'ada' })
+    if (ids.length > 0)
+      await admin.run({ action: 'dead-letters.retry', filter: { ids }, acceptRisk: true }, { actor: 'ada' })
   }
 }
 

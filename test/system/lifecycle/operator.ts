@@ -17,7 +17,7 @@ export const ACTIONS: Record<ActionName, Act> = {
   },
   'work.run': onSaga('work.run'),
   'work.skip': onSaga('work.skip'),
-  'work.compensate': onSaga('work.compensate'),
+  'work.compensate': onSaga('work.compensate', () => ({ acceptRisk: true })),
   'work.cancel': onSaga('work.cancel'),
   'work.purge': onSaga('work.purge'),
   'sagas.signal': onSaga(
@@ -27,7 +27,7 @@ export const ACTIONS: Record<ActionName, Act> = {
       record.unsentSignals = record.unsentSignals.filter((unsent) => unsent !== name)
     },
   ),
-  'work.abandon': onSaga('work.abandon'),
+  'work.abandon': onSaga('work.abandon', () => ({ acceptRisk: true })),
   'messages.retry': onEvent('messages.retry'),
   'messages.give-up': onEvent('messages.give-up'),
   'dead-letters.retry': onEvent('dead-letters.retry'),
@@ -69,7 +69,11 @@ export const ACTIONS: Record<ActionName, Act> = {
   'schedules.resume': (production) =>
     act(production, { action: 'schedules.resume', filter: { name: 'sweep' } }),
   async 'consumers.remove'(production) {
-    const removed = await act(production, { action: 'consumers.remove', filter: { name: 'crm' } })
+    const removed = await act(production, {
+      action: 'consumers.remove',
+      filter: { name: 'crm' },
+      acceptRisk: true,
+    })
     if (removed.length > 0) production.ledger.crmSinceMs = Number.POSITIVE_INFINITY
   },
   async 'schedules.run'(production, dice) {
@@ -172,8 +176,9 @@ function onEvent(action: Extract<ActionName, `${'messages' | 'dead-letters'}.${s
       : admin.deadLetters({ filter: { topic: 'orders' } }))
     const item = dice.pick([...(page?.items ?? [])])
     const atMs = ledger.now()
-    if (item === undefined || (await act(production, { action, filter: { ids: [item.id] } })).length === 0)
-      return
+    if (item === undefined) return
+    const accepted = action === 'dead-letters.retry' && { acceptRisk: true }
+    if ((await act(production, { action, filter: { ids: [item.id] }, ...accepted })).length === 0) return
     ledger.orderOf(item.messageId)?.actions.push({ action, atMs, step: item.source })
     if (action === 'dead-letters.retry') ledger.situations.add('a dead letter is retried')
   }

@@ -131,7 +131,7 @@ export class Production {
     if (before.version.mailingHour !== null && after.version.mailingHour === null)
       await this.#insist({ action: 'schedules.retire', filter: { name: 'mailing' } })
     if (before.version.hasCrm && !after.version.hasCrm) {
-      await this.#insist({ action: 'consumers.remove', filter: { name: 'crm' } })
+      await this.#insist({ action: 'consumers.remove', filter: { name: 'crm' }, acceptRisk: true })
       this.ledger.crmSinceMs = Number.POSITIVE_INFINITY
     }
   }

@@ -63,7 +63,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     )
     expect((await cli('skip', 'skip', '--result', '"by hand"')).code).toBe(0)
     expect(await handles[1]?.result()).toBe('by hand')
-    expect((await cli('compensate', 'back')).code).toBe(0)
+    expect((await cli('compensate', 'back', '--accept-risk')).code).toBe(0)
     await expect(handles[2]?.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate back'])
     closed = false

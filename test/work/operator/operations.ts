@@ -29,7 +29,7 @@ export function sagaOperations(store: Store) {
       ),
     retry: (id: string, options?: { from?: string; acceptRepeats?: string[] }) =>
       act(id, { action: 'work.retry', ...options }),
-    forceCompensate: (id: string) => act(id, { action: 'work.compensate' }),
+    forceCompensate: (id: string) => act(id, { action: 'work.compensate', acceptRisk: true }),
     cancel: (id: string) => workHandle(store, id).cancel(),
     async purge(given: WorkSelection): Promise<number> {
       const filter = Object.keys(given).length === 0 ? ({ all: true } as const) : given

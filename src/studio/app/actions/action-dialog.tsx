@@ -10,7 +10,7 @@ import { capitalized, duration, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { ActionProgress } from './progress.tsx'
-import { RepeatChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
+import { RepeatChoice, RiskChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
 import { wordsOf } from './words.ts'
 
 interface Props {
@@ -184,6 +184,9 @@ function ConfirmationStep({
           <p class="notice warn">Check these effects first:</p>
           <pre>{plan.warnings.join('\n')}</pre>
         </>
+      )}
+      {(choice.acceptRisk || plan?.refused?.sample.some(({ isRisk }) => isRisk)) && (
+        <RiskChoice choice={choice} onChange={setChoice} />
       )}
       <footer>
         <button type="button" onClick={onClose}>

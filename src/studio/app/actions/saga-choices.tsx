@@ -1,10 +1,11 @@
-/** The choices that an operator has when retrying or skipping in one saga. Each change plans the action again. */
+/** The choices that an operator has when retrying or skipping in one saga, and the consent to a risk. Each change plans the action again. */
 import type { ActionName } from '../../../admin/model.ts'
 
 export interface SagaChoice {
   readonly from?: string
   readonly step?: string
   readonly acceptRepeats?: readonly string[]
+  readonly acceptRisk?: boolean
 }
 
 interface Props {
@@ -37,6 +38,20 @@ export function StepChoice({
           <option key={step}>{step}</option>
         ))}
       </select>
+    </label>
+  )
+}
+
+export function RiskChoice({ choice, onChange }: Props) {
+  const { acceptRisk = false } = choice
+  return (
+    <label class="choice">
+      <input
+        type="checkbox"
+        checked={acceptRisk}
+        onChange={() => onChange({ ...choice, acceptRisk: !acceptRisk })}
+      />{' '}
+      I accept the risk
     </label>
   )
 }

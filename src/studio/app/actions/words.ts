@@ -125,9 +125,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'dead-letters.retry': {
     verb: 'Retry',
     noun: 'dead letter',
-    effect:
-      'Delivers the message again, possibly after newer messages with the same key. ' +
-      'If it keeps failing, it becomes a dead letter again.',
+    effect: 'Delivers the message again. If it keeps failing, it becomes a dead letter again.',
     isRequest: true,
   },
   'dead-letters.purge': {

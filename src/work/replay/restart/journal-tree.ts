@@ -4,6 +4,7 @@ import { readCalls } from '../../rows/call-statements.ts'
 import { currentState } from '../../rows/current-state.ts'
 import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
 import type { Wait, WorkState } from '../../rows/states.ts'
+import { mayBeOvertaken, type NewerStartsRow, newerStartsColumns } from './newer-starts.ts'
 
 /** The journal of an item, with those of its descendants. */
 export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
@@ -18,8 +19,8 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   /** True if a runner has the item in memory, so that an attempt may be running. */
   readonly isHeld: boolean
   readonly isErased: boolean
-  /** True if the item has or had a debounce key or a unique key. */
-  readonly isDeduplicated: boolean
+  /** True if the item has ended, and a newer item of its key may have run since. */
+  readonly isOvertaken: boolean
   readonly waitsForCode: boolean
   /** True if the item waits for other code because the schema of a worker has rejected its input. */
   readonly isInputRefused: boolean
@@ -35,8 +36,9 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
 type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
-  extends Record<'id' | 'name' | 'kind', string>,
-    Record<'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for' | 'waits', string | null>,
+  extends NewerStartsRow,
+    Record<'id' | 'name' | 'kind', string>,
+    Record<'parent_id' | 'reason' | 'cause' | 'waits_for' | 'waits', string | null>,
     Record<
       'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
       unknown
@@ -51,7 +53,8 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
     select
       id, incarnation, name, kind, retry_id,
       ${currentState(tx.store)} as state,
-      waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch, claimed_at_ms, is_erased, dedup_key
+      waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch, claimed_at_ms, is_erased, dedup_key,
+      ${newerStartsColumns(tx.store)}
     from ${tx.store.table('work')} as s
     where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}
     order by id`)
@@ -80,7 +83,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,
       isErased: Number(row.is_erased) === 1,
-      isDeduplicated: row.dedup_key !== null,
+      isOvertaken: mayBeOvertaken(row),
       waitsForCode: row.waits_for === 'code',
       isInputRefused: JSON.parse(row.waits ?? '[]').some((wait: Wait) => wait.isInputRefused),
       calls,
