@@ -156,8 +156,12 @@ it.for([
     const client = new pg.Client(url)
     await client.connect()
     onTestFinished(() => client.end())
-    await hf.job('old', (_: number) => {}).startMany(hf, inputs(300))
-    await client.query("delete from holdfast.holdfast_work where input like '%0'")
+    // Rollbacks leave the gaps. A vacuum would keep deleted rows while any older transaction is open on the server.
+    const old = hf.job('old', (_: number) => {})
+    for (let round = 0; round < 30; round++) {
+      await old.startMany(hf, inputs(9))
+      await expect(hf.transaction((tx) => old.start(tx, 0).then(() => Promise.reject(round)))).rejects.toBe(round)
+    }
     await client.query('vacuum holdfast.holdfast_work')
 
     // The first input does not fit into the space that the vacuum freed, so PostgreSQL stores its row after
