@@ -14,9 +14,10 @@ import { isStoreFailure } from '../../primitives/callback/blame.ts'
 import type { Store } from '../../store/store.ts'
 import { silentStoreOf } from '../../store/transaction/unanswered.ts'
 import { type AttemptContext, runningStep } from './single-attempt.ts'
+import { WatchedSignal } from './watched-signal.ts'
 
 /**
- * Calls `work` with a copy of `context` that records whether `work` reads `signal`. Throws the same errors as
+ * Calls `work` with a copy of `context` that records whether `work` uses `signal`. Throws the same errors as
  * `judgeReturn`.
  */
 export function callFunction<Context extends AttemptContext, T>(
@@ -35,7 +36,7 @@ export function callFunction<Context extends AttemptContext, T>(
 
 /**
  * Runs `work`, and decides whether its return is a success. `work` must give the application the abort signal
- * only through `readSignal`. Code that has neither read its signal nor seen a transaction fail cannot know of
+ * only through `readSignal`. Code that has neither used its signal nor seen a transaction fail cannot know of
  * an abort. If such code returns, it has really finished.
  *
  * @throws the reason of the abort, if the code may have returned because of it
@@ -48,19 +49,16 @@ export async function judgeReturn<T>(
   work: (readSignal: () => AbortSignal) => T,
 ): Promise<Awaited<T>> {
   const running = runningStep.get()
-  let hasReadSignal = false
+  const signal = new WatchedSignal(attempt)
   let result: Awaited<T>
   try {
-    result = await work(() => {
-      hasReadSignal = true
-      return attempt.signal
-    })
+    result = await work(() => signal.read())
   } catch (error) {
     throw running?.misuse ?? error
   }
   if (running !== undefined) running.returned = { value: result }
   if (running?.misuse !== undefined) throw running.misuse
-  if (hasReadSignal || running?.hasFailedTransaction) attempt.signal.throwIfAborted()
+  if (signal.isUsed || running?.hasFailedTransaction) attempt.signal.throwIfAborted()
   for (const error of running?.outages?.values() ?? []) throw error
   if (types.isGeneratorObject(result))
     checkArguments('the work', 'it has returned a generator, whose code does not run; use an async function')

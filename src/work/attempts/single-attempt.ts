@@ -34,7 +34,7 @@ export interface AttemptContext {
   readonly attempt: number
   /**
    * Aborts when the attempt times out, its saga or branch is aborted, or the worker stops or loses its lease.
-   * If your function has read `signal` and returns after the abort, the attempt has failed with an unknown
+   * If your function has used `signal` and returns after the abort, the attempt has failed with an unknown
    * outcome.
    */
   readonly signal: AbortSignal

@@ -19,7 +19,7 @@ export interface JobContext<Tx = OwnTransaction> {
   readonly startedAt: Date
   /**
    * Aborts when the attempt times out, the job is cancelled or abandoned, or the worker stops or loses its
-   * lease. If the job has read `signal` and returns after the abort, the attempt is treated as failed.
+   * lease. If the job has used `signal` and returns after the abort, the attempt is treated as failed.
    */
   readonly signal: AbortSignal
   /**

@@ -523,7 +523,7 @@ describe('known limitation: a correct job runs twice', () => {
     },
   )
 
-  it('if it has read its abort signal, and finishes just after its timeout', async () => {
+  it('if it has used its abort signal, and finishes just after its timeout', async () => {
     const { hf } = await freshShop('postgres')
     let mails = 0
     async function work(_: unknown, { signal }: JobContext) {
