@@ -47,8 +47,8 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
    * transaction reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt
    * begins. Whatever the job has already done is not undone, and `onFailure` does not run.
    *
-   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits,
-   * and a running job can still complete before that.
+   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits.
+   * If `tx` commits after the result true, the job does not complete.
    * @throws WORK_NOT_FOUND if the job does not exist
    * @example
    * ```ts
@@ -98,9 +98,8 @@ export interface SagaHandle<
    * completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction
    * reschedule it.
    *
-   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits.
-   * While `tx` is open, the saga can still pass its point of no return, although the call has returned true.
-   * So write "cancelled" to your own tables in a compensation, and not in `tx`.
+   * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits,
+   * and the result still holds then, so the transaction can act on it.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts

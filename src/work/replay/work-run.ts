@@ -72,7 +72,7 @@ import { SagaCalls } from './saga-calls.ts'
 export interface StuckReason extends Reason {
   /** Undefined if the item is not stuck on a particular call. */
   readonly phase?: AttemptPhase
-  /** The names of the calls that were open when the saga returned. See open-calls.ts. */
+  /** The names of the calls that the saga would end without. See open-calls.ts and calls-not-run.ts. */
   readonly openCalls?: readonly string[]
 }
 
@@ -251,6 +251,8 @@ export class WorkRun {
     let isWritten = true
     this.put(row)
     const writes = this.writer.pending()
+    // A transaction with an older snapshot cannot see the new row, so its cancellation must fail on the item's row.
+    if (writes.start === undefined) writes.change ??= this.change({})
     writes.ifCancelled = () => {
       isWritten = false
       writes.calls.delete(row.position)

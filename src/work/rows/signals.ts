@@ -4,6 +4,7 @@
  */
 
 import { createHash, randomUUID } from 'node:crypto'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { unindexed } from '../../store/sql/planner.ts'
@@ -241,11 +242,12 @@ export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql 
  * is sent a cancellation signal.
  *
  * The write that takes an item to its point of no return checks for cancellations (see
- * `WorkWrites.isDecisive`). If that write and a cancellation overlap, each could miss the other. With
- * `isExact`, the cancellation prevents that by locking and changing the item's row. The lock waits for a
- * write in flight, and a later write sees the changed row, whatever its snapshot. A cancellation in the
- * application's transaction does not use `isExact`, because its lock would delay the runner for as long as
- * that transaction stays open.
+ * `WorkWrites.isDecisive`). If that write and a cancellation overlap, each could miss the other. The
+ * cancellation prevents that by locking and changing the item's row. The lock waits for a write in flight,
+ * and a later write sees the changed row, whatever its snapshot.
+ *
+ * The lock delays the item until the transaction ends. Without `isExact`, it is therefore only taken at the
+ * commit, which fails if the answer has become wrong. Use that for a transaction that Holdfast can run again.
  */
 export async function cancelIfPossible(
   tx: Transaction,
@@ -277,9 +279,33 @@ export async function cancelIfPossible(
   // Free the item's unique key. Otherwise a new start with this key would be skipped in favor of an item that
   // will not complete.
   await tx.execute(sql`update ${table('work')} set dedup = null where id = ${id} and dedup = 'unique'`)
-  if (isExact)
-    await tx.execute(sql`update ${table('work')} set events = 1 where id = ${id} and held_epoch is not null`)
+  if (isExact) await markCancelled(tx, sql`id = ${id}`)
+  else tx.beforeCommit(confirmCancellations, id)
   return true
+}
+
+/** Locks the cancelled items. If one has passed its point of no return by now, the transaction must run again. */
+async function confirmCancellations(tx: Transaction, ids: readonly string[]): Promise<void> {
+  const { table, dialect } = tx.store
+  const isChosen = dialect.isOneOf(sql`id`, 'text', ids)
+  await tx.query(sql`select 1 from ${table('work')} where ${isChosen} order by id${dialect.forUpdate()}`)
+  const inTime = await tx.query(sql`
+    select id
+    from ${table('work')}
+    where ${isChosen}
+      and phase <> 'completed'
+      and not ${isPastNoReturn(tx.store, table('work'))}`)
+  if (inTime.length < new Set(ids).size)
+    throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
+      cause: new Error('the cancelled work has passed its point of no return'),
+    })
+  await markCancelled(tx, isChosen)
+}
+
+function markCancelled(tx: Transaction, isChosen: Sql): Promise<number> {
+  return tx.execute(
+    sql`update ${tx.store.table('work')} set events = 1 where ${isChosen} and held_epoch is not null`,
+  )
 }
 
 /**

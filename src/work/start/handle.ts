@@ -102,7 +102,8 @@ export function workHandle<Output>(
       const [on, unexpected] = splitTx(store, given)
       return change(`${kind}.cancel`, on, ['cancel', id], () => {
         checkArguments(`${kind}.cancel`, unexpected === undefined || 'the only argument is tx')
-        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: isHoldfast(on) })
+        const delaysNobody = isHoldfast(on) || store.dialect.singleWriter
+        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: delaysNobody || tx.joined })
       })
     },
     signal(...given: unknown[]) {
