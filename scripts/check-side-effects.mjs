@@ -29,8 +29,8 @@ const TIMING_FILES = {
   'api/adapter/overdue-connections.ts': 'waits for the end of one transaction',
   'store/postgres/postgres-sockets.ts': 'limits one connect',
   'integrations/libraries/drivers.ts': 'waits for the release of one connection',
-  'work/replay/code-promises.ts': 'yields once, so that Node reports unhandled rejections',
-  'work/replay/floating-rejections.ts': 'yields once, so that Node reports unhandled rejections',
+  'work/replay/promises/code-promises.ts': 'yields once, so that Node reports unhandled rejections',
+  'work/replay/promises/floating-rejections.ts': 'yields once, so that Node reports unhandled rejections',
   'work/job/job-attempt.ts': 'yields once, so that code can begin its next transaction',
   'store/listener.ts': 'reopens the connection for notifications',
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
@@ -84,7 +84,8 @@ const RULES = [
   {
     pattern: /\bAbortSignal\s*\.\s*any\(/g,
     reason: 'AbortSignal.any leaks on Node 20; use linkSignals',
-    isExempt: (path) => !path.startsWith(PRODUCTION),
+    // The one file calls it once, to find out how the runtime reads a signal.
+    isExempt: (path) => !path.startsWith(PRODUCTION) || path.endsWith('/watched-signal.ts'),
   },
 ]
 

@@ -847,9 +847,20 @@ const workErrors = {
       'and run several with s.all or Promise.allSettled; for this saga, run "holdfast sagas skip" to abandon ' +
       'the call, or "holdfast sagas compensate" to undo the saga',
     cause:
-      'The function has returned while a step, a message or a child was still pending. The code may have forgotten or abandoned the call, so the saga is stuck.',
+      'The function has returned while a step, a message or a child was still pending, or had succeeded after it lost a `Promise.race`. The code may have forgotten or abandoned the call, so the saga is stuck.',
     remedy:
       'Run `holdfast sagas skip` to abandon the call, or `holdfast sagas compensate` to undo the saga. If you deploy code that awaits the call, run `holdfast sagas retry`.',
+  },
+  SAGA_CLEANUP_SKIPPED: {
+    outcome: 'unknown',
+    message: (d: { readonly call: string; readonly uncompensated: readonly string[] }) =>
+      `"${d.call}" came after the abort and did not run, so nothing has undone "${d.uncompensated.join('", "')}"; ` +
+      'move cleanup into the compensate option of the earlier step; for this saga, deploy that and run ' +
+      '"holdfast sagas retry", or clean up by hand and run "holdfast sagas skip"',
+    cause:
+      'A call in `catch` or `finally` did not run after a cancellation or a timeout, and an earlier call has no compensation. The saga is stuck, because that call may still be in effect.',
+    remedy:
+      'Give the earlier step a `compensate`, and run `holdfast sagas retry`. If nothing needs undoing, run `holdfast sagas skip`, and let your `catch` rethrow the abort.',
   },
   SAGA_TOO_LONG: {
     outcome: 'not-applied',

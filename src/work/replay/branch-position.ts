@@ -145,7 +145,7 @@ export class BranchPosition {
       call = this.#next(kind, name)
       if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
     } catch (error) {
-      if (this.#ending.hasEnded && path !== '') noteNotRun(run, `${path}${name}`)
+      if (this.#ending.hasEnded && path !== '') noteNotRun(run, path, name)
       run.sagaCalls.invalid.push(error)
       return run.sagaCalls.promises.handOutInvalid(kind, `${path}${name}`, signal, error)
     }
@@ -180,7 +180,7 @@ export class BranchPosition {
     // recorded calls of this branch. It can reach them after the abort if the code awaits a promise that is
     // not a saga call.
     if (ending.hasThrownAbort && runningStep.get()?.run !== run && !this.#hasRowsAhead()) {
-      noteNotRun(run, `${path}${name}`)
+      noteNotRun(run, path, name)
       ending.giveUp(this.signal.reason)
       return true
     }

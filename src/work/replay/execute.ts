@@ -4,7 +4,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Reason } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 import type { BranchPosition } from './branch-position.ts'
-import { withCallsNotRun } from './calls-not-run.ts'
+import { refuseSkippedCleanup, withCallsNotRun } from './calls-not-run.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { compensateRun, compensateUnknownCalls, confirmAll } from './compensate.ts'
 import { refuseOpenCalls } from './open-calls.ts'
@@ -157,7 +157,7 @@ async function finish(
     if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
     return compensateAndEnd(run, { kind: 'failed', error: reasonOf(run, output.error) })
   }
-  if (!(await compensateUnknownCalls(run))) return
+  if (!(await compensateUnknownCalls(run)) || refuseSkippedCleanup(run)) return
   if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
 }
@@ -202,7 +202,7 @@ function encodeOutput(
 }
 
 async function compensateAndEnd(run: WorkRun, cause: CompensationCause): Promise<void> {
-  if (await compensateRun(run, cause)) await endCompensated(run, cause)
+  if ((await compensateRun(run, cause)) && !refuseSkippedCleanup(run)) await endCompensated(run, cause)
 }
 
 function endCompensated(run: WorkRun, { kind, error: cause }: CompensationCause): Promise<void> {

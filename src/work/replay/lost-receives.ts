@@ -11,7 +11,7 @@
  * Both depend only on the order in which the code receives outcomes, so each replay reaches the same
  * conclusion. See timeline.ts.
  */
-import type { Usage } from './code-promises.ts'
+import type { Usage } from './promises/code-promises.ts'
 import type { Timeline } from './timeline.ts'
 
 interface Receive {

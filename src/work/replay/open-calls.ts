@@ -3,7 +3,8 @@
  * outcome. The code may have forgotten to await the call, or it may have abandoned the call on purpose, as
  * after `Promise.race`. Both look the same. Finishing the call could be wrong: it might charge a card after
  * the saga has fallen back to an invoice. Dropping the call could be wrong too: an email might never be sent.
- * So the saga becomes stuck.
+ * So the saga becomes stuck. The loser of a race counts as open even if it has succeeded since, because the
+ * code has ignored that. See promises/race-losers.ts.
  *
  * If an operator skips the call, `skip` writes a row of the kind `given-up` for the call. The next replay
  * aborts that call when the function returns, and compensates it if its outcome is unknown.
@@ -25,7 +26,9 @@ const LISTED_MAX = 100
  * new attempts.
  */
 export async function refuseOpenCalls(run: WorkRun): Promise<void> {
-  const openCalls = (): string[] => [...run.sagaCalls.promises.open].filter((step) => !isGivenUp(run, step))
+  const { promises } = run.sagaCalls
+  const openCalls = (): string[] =>
+    [...promises.open, ...promises.ignoredLosers].filter((step) => !isGivenUp(run, step))
   if (openCalls().length === 0 || run.env.dry) return
   // Wait briefly, because an open call may be about to finish without an attempt: it may be invalid, or the
   // replay may be about to deliver its recorded outcome.

@@ -1,5 +1,12 @@
-import { CodePromises } from './code-promises.ts'
 import type { LostReceives } from './lost-receives.ts'
+import { CodePromises } from './promises/code-promises.ts'
+
+/** A call as the code has written it. */
+export interface MadeCall {
+  readonly path: string
+  readonly method: string
+  readonly given: readonly unknown[]
+}
 
 /**
  * What a run knows about the calls that its code has made, such as `s.step`, beyond their rows in the
@@ -15,7 +22,13 @@ export class SagaCalls {
    * outcome of a valid call, so that a long list reveals an endless loop.
    */
   readonly invalid: unknown[] = []
+  /** The calls in the order in which the code has made them, including those that did not run. */
+  readonly made: MadeCall[] = []
+  /** The calls that did not run, and that may have been meant as cleanup. See calls-not-run.ts. */
+  readonly skippedCleanup: { readonly step: string; readonly path: string }[] = []
   readonly promises = new CodePromises()
+  /** The saga's function. */
+  code: unknown
   /** Undefined until the first `s.receive`. */
   receives: LostReceives | undefined
 }

@@ -28,6 +28,10 @@ const CALLS = {
   receive: callReceive,
   all: callAll.bind(undefined, contextOf),
   race: callRace.bind(undefined, contextOf),
+}
+
+/** These return at once. */
+const VALUES: Record<string, (branch: BranchPosition, ...given: never[]) => unknown> = {
   patched: (branch: BranchPosition, id: string) => branch.patched(id),
   now: (branch: BranchPosition) => branch.lastMs,
   random: (branch: BranchPosition) => branch.draw('random').readUIntBE(0, 6) / 2 ** 48,
@@ -36,6 +40,7 @@ const CALLS = {
 
 /** Calls the code of a saga. */
 export async function callSaga(root: BranchPosition, code: SagaCode): Promise<unknown> {
+  root.run.sagaCalls.code = code
   return runAsReplayed(() => code(contextOf(root), decodeResult(root.run.row.input)))
 }
 
@@ -44,8 +49,11 @@ export async function callSaga(root: BranchPosition, code: SagaCode): Promise<un
  */
 function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
   const context: Record<string, unknown> = { sagaId: branch.run.id }
-  for (const [name, call] of Object.entries(CALLS))
-    context[name] = (...given: never[]) =>
-      (call as (branch: BranchPosition, ...given: never[]) => unknown)(branch, ...given)
+  for (const [method, call] of Object.entries(CALLS))
+    context[method] = (...given: never[]) => {
+      branch.run.sagaCalls.made.push({ path: branch.path, method, given })
+      return (call as (branch: BranchPosition, ...given: never[]) => unknown)(branch, ...given)
+    }
+  for (const [method, call] of Object.entries(VALUES)) context[method] = call.bind(undefined, branch)
   return context as unknown as SagaContext & ForwardContext
 }

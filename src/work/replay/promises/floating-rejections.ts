@@ -7,7 +7,7 @@
  * event. It does so only while a saga in memory has received an error. Every other unhandled rejection is
  * treated as if this listener did not exist.
  */
-import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import { sharedByCopies } from '../../../store/engine/shared-by-copies.ts'
 
 /**
  * Tracks the errors that the saga calls of one run have thrown, and the unhandled rejections that they cause.
