@@ -115,4 +115,10 @@ end $holdfast$`,
 
   /** How many of the topic's `removed` messages an erasure has deleted. The others have expired. Null means 0. */
   `alter table @schema@."holdfast_queue_topic" add column if not exists erased bigint`,
+
+  /** How far a partition of Kafka or NATS has been read. See messaging/inbox/sessions.ts. */
+  `alter table @schema@."holdfast_inbox_session" add column if not exists position_owner text`,
+  `alter table @schema@."holdfast_inbox_session" add column if not exists position_offset bigint`,
+  `alter table @schema@."holdfast_inbox_session" add column if not exists position_details text`,
+  `alter table @schema@."holdfast_inbox_session" add column if not exists position_at_ms bigint`,
 ]

@@ -47,4 +47,9 @@ export default [
   where instr(headers, '"holdfast-subject":"') > 0`,
 
   `alter table "holdfast_queue_topic" add column erased integer`,
+
+  `alter table "holdfast_inbox_session" add column position_owner text`,
+  `alter table "holdfast_inbox_session" add column position_offset integer`,
+  `alter table "holdfast_inbox_session" add column position_details text`,
+  `alter table "holdfast_inbox_session" add column position_at_ms integer`,
 ]

@@ -185,6 +185,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
     })
     return {
       done: inner.done,
+      ...(inner.groupPosition && { groupPosition: inner.groupPosition.bind(inner) }),
       close() {
         ended.abort()
         return inner.close()

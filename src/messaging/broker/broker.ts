@@ -134,6 +134,37 @@ export interface SubscribeOptions {
    * envelope.ts. Default false.
    */
   readonly mayDecodeId?: boolean | undefined
+  /**
+   * The last result of `Subscription.groupPosition` that the subscriber's store has kept. The subscription starts there if that
+   * is before the broker's own position, or if the broker has none. Default: none.
+   */
+  readonly stored?: StoredPosition | undefined
+}
+
+/** A place between two messages of a partition. */
+export interface LogPlace {
+  /** The offset of the next message to read. */
+  readonly offset: bigint
+  /** Identifies what precedes the place, because a log that loses messages reuses their offsets. */
+  readonly anchor: string | undefined
+}
+
+/** How far a group has read a partition. */
+export interface GroupPosition {
+  /** Identifies the log and the store's mark on it. The position means nothing if either has changed. */
+  readonly log: string
+  /** The place from which reading must continue. */
+  readonly oldest: LogPlace
+  /** All messages before this place are acknowledged, except those at the offsets in `unacknowledged`. */
+  readonly next: LogPlace
+  readonly unacknowledged: readonly bigint[]
+}
+
+export interface StoredPosition extends GroupPosition {
+  /** The highest offset of `next` among the group's partitions. */
+  readonly furthestOffset: bigint
+  /** If false, the position applies only if the broker has none. */
+  readonly mayRewind: boolean
 }
 
 /**
@@ -144,6 +175,10 @@ export interface Delivery {
   readonly message: Message
   /** True if the broker knows of an earlier delivery. If false, the message may still be a duplicate. */
   readonly redelivered: boolean
+  /** True if the group has acknowledged the message before, and gets it again only because of its stored position. */
+  readonly isReread?: boolean
+  /** True if the broker may delete the message unless it is acknowledged soon. The consumer then moves it to its store. */
+  readonly mayBeDeleted?: boolean
   /** Acknowledges the message for the group. May return before the broker has stored the acknowledgment. */
   ack(): void
   /** Leaves the message unacknowledged. The broker redelivers it only to the next subscription. */
@@ -158,6 +193,11 @@ export interface Delivery {
 export interface Subscription {
   /** Resolves after `close`. Rejects if the connection breaks or the queue is deleted. */
   readonly done: Promise<void>
+  /**
+   * Returns the current position, also after `close`, or undefined if it is not known yet. Only brokers that can deliver
+   * acknowledged messages again have this method. A wrapper around a subscription must forward it.
+   */
+  groupPosition?(): GroupPosition | undefined
   /**
    * Stops the deliveries, and resolves when the broker has received all acknowledgments. Unsettled messages
    * stay on the broker.

@@ -9,7 +9,7 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import type { Message, SubscribeOptions } from './broker.ts'
+import type { Message, StoredPosition, SubscribeOptions } from './broker.ts'
 
 const TopicSchema = v.object({ topic: storedName() })
 const GroupSchema = v.object({ topic: storedName(), group: storedName() })
@@ -40,6 +40,7 @@ export function checkSubscription(options: SubscribeOptions, partitions = 2 ** 3
     from: v.optional(oneOf('earliest', 'latest')),
     storeMark: v.optional(storedName()),
     mayDecodeId: v.optional(flag),
+    stored: v.optional(valueThat<StoredPosition>('a position', (value) => typeof value === 'object')),
   } satisfies EntriesOf<SubscribeOptions>)
   resolveOptions('broker.subscribe', Options, options)
 }

@@ -24,7 +24,7 @@ import { orAbort } from '../../core/time/abort.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { within } from '../../core/time/timer.ts'
-import type { Delivery, Message, SubscribeOptions, Subscription } from './broker.ts'
+import type { Delivery, GroupPosition, Message, SubscribeOptions, Subscription } from './broker.ts'
 import { ByteLimit } from './byte-limit.ts'
 import type { BrokerConnection } from './connection.ts'
 import type { BrokerLifecycle } from './lifecycle.ts'
@@ -45,7 +45,11 @@ export interface ServerConsumer {
    * release the resources of a failed or unfinished `open`.
    */
   close(): Promise<unknown>
+  /** See `Subscription.groupPosition`. */
+  groupPosition?(): GroupPosition | undefined
 }
+
+type DeliveryNotes = Pick<Delivery, 'isReread' | 'mayBeDeleted'>
 
 export interface ServerConsumerEvents {
   /** Aborted when the consumer is closed or lost. */
@@ -56,7 +60,7 @@ export interface ServerConsumerEvents {
    * Passes a message to the subscriber. `acknowledge` is called at most once, and never after the
    * subscription has ended.
    */
-  deliver(message: Message, redelivered: boolean, acknowledge: () => void): void
+  deliver(message: Message, redelivered: boolean, acknowledge: () => void, notes?: DeliveryNotes): void
   /** Ends the subscription with an error, for example if the server has stopped delivering. */
   fail(reason: unknown): void
 }
@@ -99,6 +103,8 @@ export async function openSubscription(
 export class ServerSubscription implements Subscription {
   readonly #done = deferred<void>()
   readonly done: Promise<void> = this.#done.promise
+  /** Defined if the adapter's consumers have a position. */
+  groupPosition?: () => GroupPosition | undefined
   readonly #request: SubscriptionRequest
   readonly #context: SubscriptionContext
   readonly #deliver: (delivery: Delivery) => void
@@ -136,19 +142,28 @@ export class ServerSubscription implements Subscription {
     const { options, createConsumer } = this.#request
     this.#consumerEnded = new AbortController()
     const { signal } = this.#consumerEnded
-    this.#consumer = createConsumer({ ...options, prefetch })
-    const limit = this.#consumer.hasFixedPrefetch
+    const consumer = createConsumer({ ...options, ...this.#reached(), prefetch })
+    this.#consumer = consumer
+    const limit = consumer.hasFixedPrefetch
       ? undefined
       : new ByteLimit({ prefetch, maxPrefetch: options.prefetch })
-    const opening = this.#consumer.open({
+    const opening = consumer.open({
       signal,
       isPaused: () => limit?.nextPrefetch !== undefined,
-      deliver: (message, redelivered, acknowledge) => this.#accept(limit, message, redelivered, acknowledge),
+      deliver: (message, redelivered, acknowledge, notes) =>
+        this.#accept(limit, { message, redelivered, ...notes }, acknowledge),
       fail: (reason) => {
         if (!signal.aborted) this.#fail(reason)
       },
     })
     await within(clock, OPEN_MS, orAbort(opening, this.#ended.signal))
+    if (consumer.groupPosition !== undefined) this.groupPosition = consumer.groupPosition.bind(consumer)
+  }
+
+  /** Returns the options with which a new consumer continues from the position of the one that it replaces. */
+  #reached(): Pick<SubscribeOptions, 'stored'> {
+    const position = this.groupPosition?.()
+    return position ? { stored: { ...position, furthestOffset: position.next.offset, mayRewind: true } } : {}
   }
 
   #closeConsumer(): Promise<unknown> {
@@ -194,12 +209,11 @@ export class ServerSubscription implements Subscription {
 
   #accept(
     limit: ByteLimit | undefined,
-    message: Message,
-    redelivered: boolean,
+    received: Omit<Delivery, 'ack' | 'release'>,
     acknowledge: () => void,
   ): void {
     if (this.#ended.signal.aborted || limit?.nextPrefetch !== undefined) return
-    const bytes = messageBytes(message)
+    const bytes = messageBytes(received.message)
     limit?.add(bytes)
     if (limit?.nextPrefetch !== undefined)
       this.#context.prefetches.set(this.#request.options.topic, limit.nextPrefetch)
@@ -214,8 +228,7 @@ export class ServerSubscription implements Subscription {
     }
     try {
       this.#deliver({
-        message,
-        redelivered,
+        ...received,
         ack: () => settle(() => this.#acknowledge(acknowledge)),
         // The server is not notified. It redelivers the message after this subscription has closed.
         release: () =>

@@ -2,8 +2,8 @@
  * Detects messages that crash their process. Without this, the broker would redeliver such a message forever,
  * and it would crash one process after another.
  *
- * - A consumer inserts a row into `inbox_session` when it starts to read a partition, and deletes the row
- *   when it stops. If the next consumer finds the row, its predecessor has crashed. The first messages that
+ * - A consumer opens a session when it starts to read a partition, and closes it when it stops (sessions.ts).
+ *   If the next consumer finds it open, its predecessor has crashed. The first messages that
  *   it receives are then suspects, because they may have been in flight during the crash.
  * - Before the handler runs for a suspect, the attempt is recorded in `inbox_attempt`. The row is deleted
  *   when the attempt ends, however it ends.
@@ -17,41 +17,6 @@ import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
-
-export interface ConsumerSession {
-  /** `inbox/<group>/<topic>`, the scope of the lease. */
-  readonly scope: string
-  readonly partition: number
-  readonly owner: string
-}
-
-/** Records that `owner` reads the partition. Returns true if the previous reader has crashed. */
-export async function openSession(
-  tx: Transaction,
-  { scope, partition, owner }: ConsumerSession,
-): Promise<boolean> {
-  const table = tx.store.table('inbox_session')
-  const found = await tx.execute(
-    sql`update ${table} set owner = ${owner} where scope = ${scope} and partition_no = ${partition}`,
-  )
-  if (found > 0) return true
-  await tx.execute(
-    sql`insert into ${table} (scope, partition_no, owner) values (${scope}, ${partition}, ${owner})`,
-  )
-  return false
-}
-
-/** Records that the owner has stopped reading. Has no effect if another owner reads the partition now. */
-export async function closeSession(
-  tx: Transaction,
-  { scope, partition, owner }: ConsumerSession,
-): Promise<void> {
-  await tx.execute(sql`
-    delete from ${tx.store.table('inbox_session')}
-    where scope = ${scope}
-      and partition_no = ${partition}
-      and owner = ${owner}`)
-}
 
 /** Checks that the store accepts writes, with a no-op update of the partition's row in `inbox_session`. */
 export async function touchSession(tx: Transaction, { scope, name }: LeaseRef): Promise<void> {

@@ -24,7 +24,11 @@ export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<Lea
   const serverRun = Number(row?.run)
   if (row && current === epoch && row.owner === lease.owner && serverRun === (lease.serverRun ?? serverRun))
     return { scope, name, epoch, owner: row.owner, serverRun }
-  throw new HoldfastError('STALE_EPOCH', {
+  throw staleEpoch(lease, current)
+}
+
+export function staleEpoch({ scope, name, epoch }: LeaseEpoch, current?: bigint): HoldfastError {
+  return new HoldfastError('STALE_EPOCH', {
     subject: `lease "${name}" of "${scope}"`,
     presented: epoch,
     current,

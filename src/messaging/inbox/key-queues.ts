@@ -55,6 +55,11 @@ export class KeyQueues<Item, Owner> {
     return this.#sizes.has(owner)
   }
 
+  /** True if an item with this key is waiting or running. */
+  has(owner: Owner, key: string | null): boolean {
+    return key !== null && this.#byOwner.get(owner)?.has(key) === true
+  }
+
   /** Appends an item to the key queue of its key. An item without a key gets a separate queue. */
   push(owner: Owner, key: string | null, item: Item): void {
     if (!this.isOpen(owner)) return

@@ -7,21 +7,22 @@ import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import type { Store } from '../../store/store.ts'
-import type { Delivery, Subscription } from '../broker/broker.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { Delivery, StoredPosition, Subscription } from '../broker/broker.ts'
 import { inboxSource } from '../consumer-id.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { readDeadKeys } from './dead-letter-statements.ts'
-import { holdLease } from './hold-lease.ts'
+import { holdLease, staleEpoch } from './hold-lease.ts'
 import type { MessageSource } from './message-source.ts'
 import { readKeyQueues } from './parked-rows.ts'
 import { Parking } from './parking.ts'
+import { PositionKeeper } from './position-keeper.ts'
 import type { MessageScheduler } from './scheduler.ts'
+import { type ConsumerSession, closeSession, openSession } from './sessions.ts'
 import { noteOtherStore, type OwnMark, readOwnMark } from './takeover.ts'
 
 /**
- * The timeout for deleting this consumer's row from `inbox_session`. If the row stays, the next holder of the
+ * The timeout for closing this consumer's session. If it stays open, the next holder of the
  * partition assumes that this consumer crashed. That only costs a few extra statements.
  */
 const CLOSE_MS = 2_000
@@ -121,14 +122,23 @@ export class ConsumerPartition implements LeasedPart {
 
   async #open(
     partition: number,
-    mark: OwnMark | undefined,
+    { mark, stored }: { mark: OwnMark | undefined; stored: StoredPosition | undefined },
     deliver: (delivery: Delivery) => void,
   ): Promise<Subscription> {
     const { store, options } = this.#context
     const { topic, group, prefetch, from, isRaw: mayDecodeId, broker } = options
     try {
       return await broker.subscribe(
-        { topic, group, partition, prefetch, from, mayDecodeId, storeMark: mark?.storeMark },
+        {
+          topic,
+          group,
+          partition,
+          prefetch,
+          from,
+          mayDecodeId,
+          storeMark: mark?.storeMark,
+          ...(stored && { stored }),
+        },
         deliver,
       )
     } catch (error) {
@@ -147,17 +157,17 @@ export class ConsumerPartition implements LeasedPart {
    */
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
     const { life, store, options, scheduler, onSubscribed } = this.#context
-    const { group, prefetch, owner, isBrokerShared } = options
+    const { group, prefetch, owner, retentionMs, isBrokerShared } = options
     const topic = this.#topic
     const partition = Number(this.#lease.name)
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: inboxSource(group), topic, partition }
-    const { lease, hasCrashed, keyQueues, deadKeys, mark } = await store.transaction(
+    const { lease, hasCrashed, stored, keyQueues, deadKeys, mark } = await store.transaction(
       async (tx) => {
         const lease = await holdLease(tx, this.#lease)
         return {
           lease,
-          hasCrashed: await openSession(tx, session),
+          ...(await openSession(tx, session, { retentionMs, serverRun: lease.serverRun })),
           keyQueues: await readKeyQueues(tx, place),
           deadKeys: await readDeadKeys(tx, place),
           mark: isBrokerShared ? await readOwnMark(tx, options) : undefined,
@@ -193,11 +203,19 @@ export class ConsumerPartition implements LeasedPart {
     scheduler.open(source)
     parking.start(keyQueues, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined
+    const positions = new PositionKeeper({
+      store,
+      session,
+      serverRun: Number(lease.serverRun),
+      read: () => subscription?.groupPosition?.(),
+    })
     try {
-      subscription = await this.#open(partition, mark, (delivery) =>
+      subscription = await this.#open(partition, { mark, stored }, (delivery) =>
         asOwnWork(() => scheduler.accept(source, delivery)),
       )
       if (mark !== undefined) await noteOtherStore(store, options, mark, null)
+      if (subscription.groupPosition !== undefined)
+        await positions.start(closed.signal, () => lost.reject(staleEpoch(lease)))
       this.#source = source
       this.#isSubscribed = true
       onSubscribed()
@@ -222,7 +240,7 @@ export class ConsumerPartition implements LeasedPart {
       this.#source = undefined
       // Running handlers may still commit. Keep the subscription open until they have acknowledged their
       // messages.
-      await Promise.all([scheduler.drop(source), parking.close()]).finally(unlink)
+      await Promise.all([scheduler.drop(source), parking.close(), positions.stopped]).finally(unlink)
       this.#hasParked = parking.wasUsed
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })
@@ -230,18 +248,17 @@ export class ConsumerPartition implements LeasedPart {
       // The row in `inbox_session` is the only evidence of the previous consumer's crash. If subscribing has
       // failed, keep that evidence for the next subscription.
       if (subscription !== undefined || !hasCrashed) {
-        await store
-          .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
-          .catch((error: unknown) => {
-            life.log.warn(
-              'could not record that this consumer has stopped reading; the next consumer will assume a crash',
-              {
-                topic,
-                partition,
-                error,
-              },
-            )
-          })
+        const close = async (tx: Transaction) => (await positions.saveLast(tx)) || closeSession(tx, session)
+        await store.transaction(close, { timeoutMs: CLOSE_MS, urgent: true }).catch((error: unknown) => {
+          life.log.warn(
+            'could not record that this consumer has stopped reading; the next consumer will assume a crash',
+            {
+              topic,
+              partition,
+              error,
+            },
+          )
+        })
       }
     }
   }

@@ -75,8 +75,9 @@ export class MessageScheduler {
   }
 
   accept(source: MessageSource, delivery: QueueDelivery): void {
-    const redelivered = delivery.redelivered || source.suspects > 0
-    if (source.suspects > 0) source.suspects -= 1
+    const isSuspect = source.suspects > 0 && !delivery.isReread
+    if (isSuspect) source.suspects -= 1
+    const redelivered = delivery.redelivered || isSuspect
     const work = newInFlight({
       message: toStorableMessage(delivery.message),
       delivery,
@@ -84,6 +85,12 @@ export class MessageScheduler {
       retried: undefined,
     })
     if (source.parking.append(work)) return
+    // The earlier messages of its key were delivered at least as often, so they are normally parked by now. If one is in
+    // memory, this message must queue behind it.
+    if (delivery.mayBeDeleted && !source.parking.isFull && !this.#keyQueues.has(source, work.message.key)) {
+      source.parking.park([work], { waitMs: 0, isOrdered: true, isBusy: true })
+      return
+    }
     this.#keyQueues.push(source, work.message.key, work)
     // Treat 75% as full. Messages finish while a read is in flight, so the count may never reach the
     // prefetch.

@@ -35,9 +35,10 @@ describe('the names that adapters use on the broker', () => {
     [['a.created', 'a.cancelled'], 1],
     [[], 1],
   ])('a NATS stream with the subjects %j has %i partitions', (subjects, count) => {
-    expect(layoutOfStream({ config: { subjects }, state: { last_seq: 0, last_ts: '' } }).partitions).toBe(
-      count,
-    )
+    expect(
+      layoutOfStream({ config: { subjects }, created: '', state: { first_seq: 0, last_seq: 0, last_ts: '' } })
+        .partitions,
+    ).toBe(count)
   })
 
   it('fit the limits of the servers', () => {

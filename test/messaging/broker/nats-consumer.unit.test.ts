@@ -1,10 +1,15 @@
 /** Tests lost and repeated deliveries and takeovers against a fake NATS server. */
 import { describe, expect, it } from 'vitest'
+import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { NatsConsumer } from '../../../src/messaging/broker/nats/consumer.ts'
 import { layoutOfStream } from '../../../src/messaging/broker/nats/names.ts'
 import type { NatsConsumerInfo, NatsMessageLike } from '../../../src/messaging/broker/nats/nats-client.ts'
 
-const STREAM = { config: {}, state: { last_seq: 100, last_ts: '2026-01-01T00:00:00Z' } }
+const STREAM = {
+  config: {},
+  created: '2025-01-01T00:00:00Z',
+  state: { first_seq: 1, last_seq: 100, last_ts: '2026-01-01T00:00:00Z' },
+}
 
 describe('a NATS consumer', () => {
   it('fails if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
@@ -118,7 +123,7 @@ describe('a NATS consumer', () => {
     const server = fakeServer()
     const { list } = server.manager.consumers
     server.manager.consumers.list = () =>
-      Object.assign(list(), { pageInfo: { missing: ['g_0_aaaaaaaaaaaaaaaa'] } })
+      Object.assign(list(), { pageInfo: { total: 1, missing: ['g_0_aaaaaaaaaaaaaaaa'] } })
     await expect(open(server)).rejects.toThrow('has no leader')
     expect(server.created).toEqual([])
   })
@@ -133,6 +138,29 @@ describe('a NATS consumer', () => {
     await open(server)
     expect(server.created[0]).toMatchObject({ opt_start_seq: 1 })
   })
+
+  it.each([1, 100])(
+    'finds its predecessor in a long list, from which %i consumers are deleted between two pages',
+    async (deletions) => {
+      const server = fakeServer()
+      const created = '2026-01-01T00:00:00Z'
+      const others = Array.from({ length: 256 }, (_, n) => ({ name: `a${n}`, created, ...at(0, 0) }))
+      const own = { name: 'g_0_aaaaaaaaaaaaaaaa', created, ...at(7, 9) }
+      const { list } = server.manager.consumers
+      server.manager.consumers.list = () => {
+        const lister = list()
+        const { next } = lister
+        lister.next = () => {
+          server.consumers = [...others.slice(lister.offset === 0 ? 0 : deletions), own]
+          lister.pageInfo.total = server.consumers.length
+          return next()
+        }
+        return lister
+      }
+      await open(server)
+      expect(server.created[0]).toMatchObject({ opt_start_seq: 8 })
+    },
+  )
 
   it('fails if it is deleted on the server', async () => {
     const server = fakeServer()
@@ -182,8 +210,14 @@ function fakeServer() {
           server.consumers = server.consumers.filter((c) => c.name !== name)
           return true
         },
-        async *list() {
-          yield* server.consumers
+        list() {
+          const lister = {
+            offset: 0,
+            pageInfo: { total: server.consumers.length },
+            next: async (): Promise<NatsConsumerInfo[]> =>
+              server.consumers.slice(lister.offset, lister.offset + 256),
+          }
+          return lister
         },
       },
     },
@@ -217,6 +251,7 @@ async function open(server: ReturnType<typeof fakeServer>) {
       prepare: async () => ({ manager: server.manager, layout: layoutOfStream(STREAM) }),
       stream: 't',
       ackTimeoutMs: 1_000,
+      log: silentLog,
     },
   )
   await consumer.open({

@@ -3,8 +3,8 @@
  * Kafka group, because Holdfast assigns partitions with its own leases.
  *
  * States:
- * - opening: reads the committed position and verifies it against the log (reader.ts). If the log does not
- *   contain the position, the consumer starts at the oldest record. Duplicates are safe, but skipping would
+ * - opening: takes the lower of the committed position and the store's (read-progress.ts), and verifies it against the
+ *   log (reader.ts). If the log does not contain the position, the consumer starts at the oldest record. Duplicates are safe, but skipping would
  *   lose messages.
  * - open: fetches together with the node's other subscriptions (fetcher.ts).
  * - ended: any failed fetch ends the consumer, so that the next consumer verifies the position again.
@@ -15,7 +15,8 @@
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import { type Alarm, after } from '../../../core/time/timer.ts'
-import type { SubscribeOptions } from '../broker.ts'
+import type { GroupPosition, StoredPosition, SubscribeOptions } from '../broker.ts'
+import { ReadProgress } from '../read-progress.ts'
 import { claimGroup } from '../store-mark.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
@@ -54,9 +55,9 @@ interface KafkaConsumerContext {
 export class KafkaConsumer implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #context: KafkaConsumerContext
-  /** The log positions of the unacknowledged messages, oldest first. */
-  readonly #unacknowledged = new Set<KafkaPosition>()
-  #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
+  #reading = new ReadProgress('', { offset: 0n, anchor: LOG_START }, undefined)
+  /** Records below this offset were already acknowledged to an earlier consumer of the group. */
+  #acknowledgedBefore = 0n
   /** Records below this offset were already delivered to an earlier consumer of the group. */
   #deliveredBefore = 0n
   #onAcknowledged: (() => void) | undefined
@@ -86,6 +87,14 @@ export class KafkaConsumer implements ServerConsumer {
     if (this.#hasChanged) await this.#commit()
   }
 
+  groupPosition(): GroupPosition | undefined {
+    return this.#reading.position()
+  }
+
+  get #next(): KafkaPosition {
+    return this.#reading.next as KafkaPosition
+  }
+
   async #connect(signal: AbortSignal): Promise<{ reader: KafkaReader; fetcher: Fetcher }> {
     const { cluster, topics, startPositions, groupPartition } = this.#context
     const leader = await this.#findLeader()
@@ -96,18 +105,29 @@ export class KafkaConsumer implements ServerConsumer {
     signal.throwIfAborted()
     const fetcher = await cluster.fetcherOf(leader.address)
     const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
-    let stored: KafkaPosition | undefined = committed
+    const log = `kafka ${this.#mark}`
+    // An offset without an anchor was set by an operator or by another program, and overrules the store.
+    const isReset = committed !== undefined && committed.anchor === undefined
+    const stored = this.#options.stored?.log === log && !isReset ? this.#options.stored : undefined
+    let wanted = await lowerOf(reader, committed, stored)
     if (this.#options.from === 'latest') {
       const starts = await startPositions.findOrRecord(groupPartition, () => this.#chooseStarts(all), signal)
-      stored ??= starts[groupPartition.partition]
+      wanted ??= starts[groupPartition.partition]
     }
-    const verified = stored && (await reader.verify(stored))
-    this.#next = verified ?? (await reader.start())
-    const isIntact = verified !== undefined || stored?.offset === this.#next.offset
+    const verified = wanted && (await reader.verify(wanted))
+    const start = verified ?? (await reader.start())
+    const isAhead = stored !== undefined && stored.next.offset > start.offset
+    this.#reading = new ReadProgress(
+      log,
+      start,
+      isAhead && (await reader.verify(stored.next)) ? stored : undefined,
+    )
+    const isIntact = verified !== undefined || wanted?.offset === start.offset
+    this.#acknowledgedBefore = isIntact ? (committed?.offset ?? 0n) : 0n
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
     // Log before the commit overwrites the lost position. A retry could no longer detect the loss.
-    if (stored !== undefined && !isIntact) this.#logLostPosition(stored)
+    if (wanted !== undefined && !isIntact) this.#logLostPosition(wanted)
     await commitProgress(cluster, groupPartition, this.#progress())
     return { reader, fetcher }
   }
@@ -168,21 +188,25 @@ export class KafkaConsumer implements ServerConsumer {
     const { signal } = events
     while (!signal.aborted) {
       for (const item of await this.#read(reader, fetcher, signal)) {
-        while (this.#unacknowledged.size >= prefetch) await orAbort(this.#acknowledgment(), signal)
+        while (this.#reading.unacknowledgedCount >= prefetch) await orAbort(this.#acknowledgment(), signal)
         if (signal.aborted || events.isPaused()) return
         const before = this.#next
-        this.#next = item.after
+        const offset = item.after.offset - 1n
+        const isFinished = this.#reading.isFinished(offset)
+        this.#reading.pass(item.after)
         this.#commitSoon(events)
-        if (item.record === undefined) continue
-        this.#unacknowledged.add(before)
+        if (item.record === undefined || isFinished) continue
+        this.#reading.deliver(offset, before)
+        const isReread = offset < this.#acknowledgedBefore
         events.deliver(
           fromKafka(item.record, item.batch, { ...reader.leader, topic, mayDecodeId }),
-          item.after.offset <= this.#deliveredBefore,
+          !isReread && offset < this.#deliveredBefore,
           () => {
-            this.#unacknowledged.delete(before)
+            this.#reading.acknowledge(offset)
             this.#commitSoon(events)
             this.#onAcknowledged?.()
           },
+          { isReread },
         )
       }
     }
@@ -196,7 +220,7 @@ export class KafkaConsumer implements ServerConsumer {
       if (!isUnreadable(cause)) throw cause
       // Wait until the delivered messages are acknowledged. Every new consumer fails at this batch too, so
       // throwing immediately would redeliver those messages forever.
-      while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
+      while (this.#reading.unacknowledgedCount > 0) await orAbort(this.#acknowledgment(), signal)
       const { topic, partition } = this.#context.groupPartition
       throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
     }
@@ -246,12 +270,24 @@ export class KafkaConsumer implements ServerConsumer {
   }
 
   #progress(): OffsetProgress {
-    const [position = this.#next] = this.#unacknowledged
     const { offset } = this.#next
     return {
-      ...position,
+      ...(this.#reading.oldest as KafkaPosition),
       mark: this.#mark,
       delivered: offset > this.#deliveredBefore ? offset : this.#deliveredBefore,
     }
   }
+}
+
+/** Chooses between the group's committed position and the one in its store. */
+async function lowerOf(
+  reader: KafkaReader,
+  committed: KafkaPosition | undefined,
+  stored: StoredPosition | undefined,
+): Promise<KafkaPosition | undefined> {
+  if (stored === undefined || committed === undefined) return committed ?? stored?.oldest
+  const { oldest, mayRewind } = stored
+  if (!mayRewind || committed.offset <= oldest.offset) return committed
+  const isOfThisLog = oldest.offset <= (await reader.offset('start')) || (await reader.verify(oldest))
+  return isOfThisLog ? oldest : committed
 }

@@ -8,6 +8,8 @@
  * subscriber. A crash between the two steps does not lose the position: the next subscriber reads it from the
  * newest consumer (position.ts).
  *
+ * The store's position. If the store has kept a lower position, the new consumer starts there (stored-position.ts).
+ *
  * Lost deliveries. The server numbers the deliveries of each consumer. A gap in these numbers ends the
  * subscription, because the next message would be out of order.
  *
@@ -19,7 +21,9 @@
 
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
-import type { SubscribeOptions } from '../broker.ts'
+import type { Log } from '../../../core/diagnostics/log.ts'
+import type { GroupPosition, StoredPosition, SubscribeOptions } from '../broker.ts'
+import { ReadProgress } from '../read-progress.ts'
 import { claimGroup } from '../store-mark.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
 import { fromNats } from './envelope.ts'
@@ -31,10 +35,12 @@ import type {
   NatsMessageLike,
   NatsMessagesLike,
   NatsStart,
+  NatsStreamInfo,
 } from './nats-client.ts'
 import {
   beginAfter,
   describeGroup,
+  type GroupStart,
   groupStartAt,
   groupStartOf,
   listConsumers,
@@ -43,6 +49,7 @@ import {
   resumeAfter,
   rewindTo,
 } from './position.ts'
+import { hasDeletedUnread, lowerOf, placeOfStart, startAtAnchor } from './stored-position.ts'
 
 const ACK_TIMEOUT_MS = 4_000
 /** How long one pull request lasts. A lost request can go unnoticed for this long. */
@@ -54,6 +61,7 @@ interface NatsConsumerContext {
   /** Reads the stream's current settings. */
   readonly prepare: () => Promise<{ manager: JetStreamManagerLike; layout: StreamLayout }>
   readonly ackTimeoutMs: number
+  readonly log: Log
 }
 
 export class NatsConsumer implements ServerConsumer {
@@ -74,6 +82,10 @@ export class NatsConsumer implements ServerConsumer {
   #storedAtNanos = 0
   /** Messages up to this stream sequence were already delivered to an earlier subscriber. */
   #deliveredBefore = 0
+  /** Messages up to this stream sequence were already acknowledged to an earlier subscriber. */
+  #acknowledgedBefore = 0
+  #reading = new ReadProgress('', undefined, undefined)
+  #stored: StoredPosition | undefined
 
   constructor(options: SubscribeOptions, context: NatsConsumerContext) {
     this.#options = options
@@ -98,6 +110,10 @@ export class NatsConsumer implements ServerConsumer {
       events.fail(reason ?? new Error('the consumer was deleted, or another subscriber has replaced it'))
     messages.closed().then(end, end)
     if (events.signal.aborted) await messages.close()
+  }
+
+  groupPosition(): GroupPosition | undefined {
+    return this.#reading.position()
   }
 
   async close(): Promise<void> {
@@ -130,11 +146,23 @@ export class NatsConsumer implements ServerConsumer {
   }
 
   /** `from` applies only to the first consumer of a group. Later consumers inherit its start position. */
-  async #groupStart(manager: JetStreamManagerLike, earlier: NatsConsumerInfo | undefined) {
+  #groupStart(stream: NatsStreamInfo, earlier: NatsConsumerInfo | undefined): GroupStart | undefined {
     if (earlier !== undefined) return groupStartOf(earlier)
-    return this.#options.from === 'latest'
-      ? groupStartAt(await manager.streams.info(this.#stream))
-      : undefined
+    return this.#options.from === 'latest' ? groupStartAt(stream) : undefined
+  }
+
+  #resume(predecessor: NatsConsumerInfo): NatsStart {
+    this.#deliveredBefore = predecessor.delivered.stream_seq
+    this.#acknowledgedBefore = predecessor.ack_floor.stream_seq
+    return lowerOf(resumeAfter(predecessor), this.#stored)
+  }
+
+  #logDeleted({ state }: NatsStreamInfo): void {
+    const { topic, group, partition } = this.#options
+    this.#context.log.error(
+      "the broker has deleted messages that the group had not acknowledged; raise the stream's limits",
+      { broker: 'nats', topic, group, partition, oldest: String(state.first_seq) },
+    )
   }
 
   async #replaceConsumer(manager: JetStreamManagerLike, layout: StreamLayout): Promise<string> {
@@ -147,13 +175,17 @@ export class NatsConsumer implements ServerConsumer {
     const { ofGroup, own } = await this.#listConsumers(manager)
     const mark = claimGroup(this.#options, ofGroup.map(markOf))
     const newest = own.at(-1)
-    const groupStart = await this.#groupStart(manager, newest ?? ofGroup[0])
+    const stream = await manager.streams.info(this.#stream)
+    const groupStart = this.#groupStart(stream, newest ?? ofGroup[0])
+    const log = `nats ${mark} ${stream.created} ${filter}`
+    const stored = this.#options.stored?.log === log ? this.#options.stored : undefined
+    this.#stored = stored
     let start: NatsStart = isAhead ? rewindTo(groupStart) : beginAfter(groupStart)
     // Resume only if the subject filter is unchanged, because a position says nothing about other subjects.
-    if (newest !== undefined && !isAhead && (newest.config?.filter_subject || undefined) === filter) {
-      start = resumeAfter(newest)
-      this.#deliveredBefore = newest.delivered.stream_seq
-    }
+    if (newest !== undefined && !isAhead && (newest.config?.filter_subject || undefined) === filter)
+      start = this.#resume(newest)
+    else if (newest === undefined && stored !== undefined) start = startAtAnchor(stored)
+    if (stored !== undefined && hasDeletedUnread(stream, stored)) this.#logDeleted(stream)
     const remove = (name: string) => manager.consumers.delete(this.#stream, name).catch(ignoreMissing)
     const deleteOld = async (): Promise<void> => {
       for (const old of own.splice(0)) await remove(old.name)
@@ -165,6 +197,7 @@ export class NatsConsumer implements ServerConsumer {
       await deleteOld()
     }
     this.#delivered = (start.opt_start_seq ?? 1) - 1
+    this.#reading = new ReadProgress(log, placeOfStart(start, stream, groupStart, stored), stored)
     const name = consumerName(group, partition, randomBytes(8).toString('hex'))
     await manager.consumers.add(this.#stream, {
       durable_name: name,
@@ -218,13 +251,31 @@ export class NatsConsumer implements ServerConsumer {
     if (isPaused()) return
     this.#storedAtNanos = Math.max(this.#storedAtNanos, timestampNanos)
     this.#delivered = streamSequence
+    if (this.#advance(message) === 'finished') {
+      this.#acknowledge(message)
+      return
+    }
     this.#unacknowledged.set(streamSequence, message)
-    const redelivered = message.redelivered || streamSequence <= this.#deliveredBefore
-    deliver(fromNats(message, this.#options), redelivered, () => {
+    const isReread = streamSequence <= this.#acknowledgedBefore
+    const redelivered = message.redelivered || (!isReread && streamSequence <= this.#deliveredBefore)
+    const acknowledge = (): void => {
       const newest = this.#unacknowledged.get(streamSequence) as NatsMessageLike
       this.#unacknowledged.delete(streamSequence)
+      this.#reading.acknowledge(BigInt(streamSequence))
       this.#acknowledge(newest)
-    })
+    }
+    deliver(fromNats(message, this.#options), redelivered, acknowledge, { isReread })
+  }
+
+  /** Moves the position past a message. The message is `finished` if the stored position knows it as acknowledged. */
+  #advance({ info }: NatsMessageLike): 'finished' | 'unacknowledged' {
+    const offset = BigInt(info.streamSequence)
+    const storedAtMs = Math.floor(info.timestampNanos / 1e6)
+    if (storedAtMs > Number(this.#stored?.next.anchor)) this.#reading.forgetStored()
+    const isFinished = this.#reading.isFinished(offset)
+    if (!isFinished) this.#reading.deliver(offset, { offset, anchor: this.#reading.next?.anchor ?? '0' })
+    this.#reading.pass({ offset: offset + 1n, anchor: String(storedAtMs) })
+    return isFinished ? 'finished' : 'unacknowledged'
   }
 
   /** Ignores errors. After a failed acknowledgment, the server redelivers and `#accept` retries. */

@@ -34,16 +34,21 @@ export interface JetStreamManagerLike {
     // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration type uses its own enums
     add(stream: string, config: any): Promise<unknown>
     delete(stream: string, consumer: string): Promise<boolean>
-    /** `pageInfo` is a private field of the driver, with the server's last reply. */
-    list(
-      stream: string,
-    ): AsyncIterable<NatsConsumerInfo> & { readonly pageInfo?: { readonly missing?: string[] | null } }
+    list(stream: string): NatsListerLike
   }
+}
+
+/** `offset` and `pageInfo` are private fields of the driver: where the next page begins, and the server's last reply. */
+interface NatsListerLike {
+  next(): Promise<NatsConsumerInfo[]>
+  offset?: number
+  readonly pageInfo?: { readonly missing?: string[] | null; readonly total?: number }
 }
 
 export interface NatsStreamInfo {
   readonly config: { readonly subjects?: string[]; readonly retention?: string }
-  readonly state: { readonly last_seq: number; readonly last_ts: string }
+  readonly created: string
+  readonly state: { readonly first_seq: number; readonly last_seq: number; readonly last_ts: string }
 }
 
 /** The settings that say where a consumer starts. */

@@ -51,7 +51,7 @@ export interface NatsOptions {
   readonly publishTimeoutMs?: number | undefined
   /** The maximum number of messages that are sent but not yet acknowledged by the stream. Default 256. */
   readonly maxInFlight?: number | undefined
-  /** How long the server keeps a message, consumed or not. Applies to new streams. Default seven days. */
+  /** How long the server keeps a message, consumed or not. Applies to new streams. By default, there is no limit. */
   readonly retentionMs?: number | undefined
   /** The number of replicas of new streams. Default 1. With 3, a stream survives the loss of a server. */
   readonly replicas?: number | undefined
@@ -72,7 +72,7 @@ const Options = v.pipe(
     prefix: v.optional(prefixSchema(/^[A-Za-z0-9_-]{1,40}$/, 'letters, digits, - and _')),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
     maxInFlight: v.optional(count(1, 10_000), 256),
-    retentionMs: v.optional(durationMs(), 7 * 24 * 3_600_000),
+    retentionMs: v.optional(durationMs()),
     replicas: v.optional(count(1, 5), 1),
     deduplicationRetentionMs: v.optional(durationMs(), 120_000),
     ackTimeoutMs: v.optional(durationMs(), 10_000),
@@ -158,7 +158,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
     const { topic } = options
     // Reload the stream's settings, because it may have been deleted or restored since the last subscription.
     const prepare = async () => ({ layout: await reload(topic), manager: await manager() })
-    return new NatsConsumer(options, { jetstream, prepare, stream: streamOf(topic), ackTimeoutMs })
+    return new NatsConsumer(options, { jetstream, prepare, stream: streamOf(topic), ackTimeoutMs, log })
   }
 
   async function publish(batch: readonly Message[], { signal }: PublishSignals): Promise<PublishResult[]> {
@@ -266,7 +266,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
         retention: 'limits',
         storage: 'file',
         discard: 'old',
-        max_age: retentionMs * 1_000_000,
+        max_age: (retentionMs ?? 0) * 1_000_000,
         duplicate_window: deduplicationRetentionMs * 1_000_000,
         num_replicas: replicas,
       })

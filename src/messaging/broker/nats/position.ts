@@ -70,13 +70,32 @@ export function rewindTo(start: GroupStart | undefined): NatsStart {
   }
 }
 
+/** The number of consumers that a page of the list shares with the page before it. */
+const PAGE_OVERLAP = 32
+
 /**
  * Returns the stream's consumers. For those that currently have no leader, a cluster reports only the names,
  * which are returned as `missing`.
+ *
+ * The server sorts the consumers by name, and pages them by their index. A deletion between two requests moves the later
+ * consumers forward, which would hide one of them. A page therefore counts only if it repeats a name of an earlier page.
  */
 export async function listConsumers({ consumers }: JetStreamManagerLike, stream: string) {
-  const lister = consumers.list(stream)
-  const found: NatsConsumerInfo[] = []
-  for await (const info of lister) found.push(info)
-  return { found, missing: lister.pageInfo?.missing ?? [] }
+  const byName = new Map<string, NatsConsumerInfo | undefined>()
+  for (let offset = 0; ; ) {
+    const lister = Object.assign(consumers.list(stream), { offset })
+    const page = await lister.next()
+    const names = [...page.map(({ name }) => name), ...(lister.pageInfo?.missing ?? [])]
+    if (offset > 0 && !names.some((name) => byName.has(name))) {
+      offset = Math.max(0, offset - PAGE_OVERLAP)
+      continue
+    }
+    for (const [index, name] of names.entries()) byName.set(name, page[index])
+    if (offset + names.length >= (lister.pageInfo?.total ?? 0) || names.length <= PAGE_OVERLAP) break
+    offset += names.length - PAGE_OVERLAP
+  }
+  return {
+    found: [...byName.values()].filter((info) => info !== undefined),
+    missing: [...byName.keys()].filter((name) => byName.get(name) === undefined),
+  }
 }

@@ -5,6 +5,12 @@ import type { RabbitChannels } from './channels.ts'
 import { fromDelivery, keepBytes } from './envelope.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
+/**
+ * By default, RabbitMQ 4 deletes a message from a quorum queue after 20 deliveries. Each end of a subscription counts
+ * against all prefetched messages, even though no handler may have seen them.
+ */
+const SAFE_DELIVERIES_MAX = 10
+
 interface RabbitConsumerContext {
   readonly channels: RabbitChannels
   readonly clock: Clock
@@ -57,6 +63,7 @@ export class RabbitConsumer implements ServerConsumer {
         fromDelivery(message, { topic, mayDecodeId, queue, nowMs: clock.now() }),
         message.redelivered ?? false,
         () => channel.basicAck({ deliveryTag: tag }),
+        { mayBeDeleted: Number(message.headers?.['x-delivery-count']) >= SAFE_DELIVERIES_MAX },
       )
     })
     this.#isConsuming = true

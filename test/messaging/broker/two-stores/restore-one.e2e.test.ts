@@ -3,7 +3,7 @@
  * @module-tag slow
  */
 import { randomUUID } from 'node:crypto'
-import { jetstream, jetstreamManager } from '@nats-io/jetstream'
+import { jetstream } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import { natsBroker } from 'holdfast/nats'
 import * as v from 'valibot'
@@ -71,9 +71,6 @@ describeWith(await natsServer(), 'NATS', (servers) => {
     await untilJobsHaveFinished(stock)
     await stock.hf.close()
 
-    const { consumers } = await jetstreamManager(connection)
-    for (const { name, stream_name } of await consumers.list(`sales-${suffix}`).next())
-      if (name.startsWith('shipping_')) await consumers.delete(stream_name, name)
     const restored = await startStock(backup)
     await sell('new')
     for (const { effects } of [restored, shop]) expect(await effects()).toEqual(['kept', 'lost', 'new'])

@@ -1,0 +1,7 @@
+import * as driver from '@platformatic/kafka'
+import { describePositions } from '../positions.ts'
+import { asOperator, describeKafka } from './cluster.ts'
+
+await describeKafka('Kafka with one node', {}, ({ url }) => {
+  describePositions(url, () => asOperator(url, (c) => driver.deleteGroupsV2.api.async(c, ['billing'])))
+})
