@@ -4,7 +4,7 @@
  *
  * - `onModuleInit` collects the definitions. Invalid options make the startup fail here.
  * - `onApplicationBootstrap` starts the worker without waiting for it. Requests can publish even while the
- *   broker is down.
+ *   broker is down. Without an HTTP server, the start waits for `enableShutdownHooks` (standalone.ts).
  * - `onModuleDestroy` stops all workers of `hf` (shutdown.ts). It is the first shutdown phase, when many providers
  *   disconnect.
  * - `onApplicationShutdown` closes `hf`. Until then, requests in flight need it to publish.
@@ -15,7 +15,7 @@
 
 import { types } from 'node:util'
 import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common'
-import { ModulesContainer } from '@nestjs/core'
+import { HttpAdapterHost, ModulesContainer } from '@nestjs/core'
 import * as v from 'valibot'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK } from '../../api/internals.ts'
@@ -35,13 +35,15 @@ import {
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import { stopForShutdown } from './shutdown.ts'
+import { startWithShutdownHooks } from './standalone.ts'
 import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 import { combineWorkers, type ModuleWorkers } from './workers.ts'
 
 interface WorkerSettings {
   /**
    * If false, the worker does not run until you start it yourself. The process can still publish events and
-   * enqueue jobs and sagas. Default true.
+   * enqueue jobs and sagas. By default, the worker starts if the application has an HTTP server, or once it has
+   * called `enableShutdownHooks`, so that a script runs no pending work.
    */
   readonly autostart?: boolean | undefined
   /** How long the shutdown waits for running callbacks, and for callers of `run` and `result`. Default 25,000. */
@@ -65,7 +67,7 @@ export interface HoldfastModuleAsyncOptions extends WorkerSettings {
 }
 
 const Settings = v.object({
-  autostart: v.optional(flag, true),
+  autostart: v.optional(flag),
   drainTimeoutMs: v.optional(durationMs({ min: 0 }), DRAIN_TIMEOUT_MS),
   worker: v.optional(WorkerSchema),
 } satisfies EntriesOf<WorkerSettings>)
@@ -130,8 +132,8 @@ function moduleOf(
       { provide: HOLDFAST, inject, useFactory },
       {
         provide: LIFECYCLE,
-        inject: [HOLDFAST, ModulesContainer],
-        useFactory: (hf, modules) => createLifecycle(hf, modules, { ...settings, worker }),
+        inject: [HOLDFAST, ModulesContainer, HttpAdapterHost],
+        useFactory: (hf, modules, host) => createLifecycle(hf, modules, host, { ...settings, worker }),
       },
       { provide: HOLDFAST_WORKER, inject: [LIFECYCLE], useFactory: ({ worker }) => worker },
       {
@@ -147,6 +149,7 @@ function moduleOf(
 function createLifecycle(
   hf: Holdfast<unknown>,
   modules: ModulesContainer,
+  host: HttpAdapterHost,
   { autostart, drainTimeoutMs, worker: options }: WorkerSettings & { readonly drainTimeoutMs: number },
 ) {
   const internals = internalsOf('HoldfastModule', hf)
@@ -163,26 +166,41 @@ function createLifecycle(
     created ??= combineWorkers(hf, objectsIn(modules), options)
     return created
   }
+  let endWait = (): void => {}
   const worker: Worker = {
     [INTERNALS]: internals,
-    start: async () => real().start(),
+    async start() {
+      endWait()
+      return real().start()
+    },
     stop: async (limits) => created?.stop(limits),
-    drain: async (limits) => real().drain(limits),
+    async drain(limits) {
+      endWait()
+      return real().drain(limits)
+    },
     health: () => (created ?? hf.worker([])).health(),
   }
   return {
     worker,
     onModuleInit(): void {
       const workers = real()
-      if (!autostart) return
+      if (autostart === false) return
       internals.requireBackground('HoldfastModule')
       workers.refuseOthers()
     },
     onApplicationBootstrap(): void {
-      if (!autostart) return
-      worker.start().catch((error: unknown) => internals.log.error('the worker did not start', { error }))
+      if (autostart === false) return
+      const start = () =>
+        void worker
+          .start()
+          .catch((error: unknown) => internals.log.error('the worker did not start', { error }))
+      if (autostart || host.httpAdapter) start()
+      else endWait = startWithShutdownHooks(internals, start)
     },
-    onModuleDestroy: () => stopForShutdown(internals, drainTimeoutMs),
+    onModuleDestroy(): Promise<void> {
+      endWait()
+      return stopForShutdown(internals, drainTimeoutMs)
+    },
     onApplicationShutdown: () => hf.close(),
   }
 }

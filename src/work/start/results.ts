@@ -74,6 +74,23 @@ export function limitWaits(store: Store, timeoutMs: () => number): void {
   for (const [id, callers] of poll.callers) for (const caller of callers) poll.limit(id, caller)
 }
 
+/** Calls `check` once for each future wait, after `delayMs`. If it returns an error, the wait is rejected with it. */
+export function checkWaits(
+  store: Store,
+  delayMs: number,
+  check: (id: string) => Promise<Error | undefined>,
+): void {
+  const poll = pollOf(store)
+  poll.limit = (id, caller) => {
+    async function run(): Promise<void> {
+      if (!poll.callers.get(id)?.has(caller)) return
+      const problem = await check(id).catch(() => undefined) // the poll reports an outage
+      if (problem !== undefined) caller.reject(problem)
+    }
+    after(store.clock, delayMs, run, { idle: true })
+  }
+}
+
 function pollOf(store: Store): ResultPoll {
   const poll = polls.get(store) ?? new ResultPoll(store)
   polls.set(store, poll)

@@ -34,6 +34,10 @@ const provider = (provide: string, useFactory: (hf: Hf) => unknown): Provider =>
 const Billing = provider('billing', (hf) => ({ consumer: billing(hf) }))
 
 async function create(providers: Provider[], ...imports: DynamicModule[]) {
+  return (await createScript(providers, ...imports)).enableShutdownHooks(['SIGUSR2'])
+}
+
+async function createScript(providers: Provider[], ...imports: DynamicModule[]) {
   let isClosed = false
   const app = await NestFactory.createApplicationContext(
     {
@@ -72,6 +76,44 @@ async function start(providers: Provider[], options: Partial<HoldfastModuleOptio
     publish: (id: number) => hf.transaction((tx) => ordersOf(hf).publish(tx, 'placed', id)),
   }
 }
+
+/** Opens the application without a server, with one pending job. */
+async function openScript(options: Partial<HoldfastModuleOptions> = {}) {
+  const { pool } = await open()
+  const warnings: string[] = []
+  const hf = holdfast(pool, { log: { ...silentLog, warn: (line: string) => void warnings.push(line) } })
+  await hf.migrate()
+  const mail = hf.job('mail', () => 'here')
+  const pending = await mail.start(hf, undefined)
+  const app = await createScript([provider('mail', () => mail)], HoldfastModule.forRoot({ hf, ...options }))
+  return { pool, app, pending, warnings }
+}
+
+it('runs no pending work in a script, says how to start the worker, and starts it with the shutdown hooks', async () => {
+  const { app, pending, warnings } = await openScript()
+  const remedy = expect.stringContaining('enableShutdownHooks')
+  await expect(pending.result()).rejects.toMatchObject({ code: 'CONFIG_INVALID', message: remedy })
+  expect([await pending.state(), warnings]).toEqual(['queued', [remedy]])
+  app.enableShutdownHooks(['SIGUSR2'])
+  expect(await pending.result()).toBe('here')
+})
+
+it('lets a script wait for the work of another process', async () => {
+  const { pool, pending, warnings } = await openScript()
+  const other = holdfast(pool, { log: silentLog })
+  onTestFinished(() => other.close())
+  const released = deferred<string>()
+  await other.worker([other.job('mail', () => released.promise)]).start()
+  const result = pending.result()
+  await expect.poll(() => warnings).toHaveLength(1)
+  await sleep(1_500) // the check of this wait must find the other process
+  released.resolve('there')
+  expect(await result).toBe('there')
+})
+
+it('starts the worker of an application without a server, with autostart: true', async () => {
+  expect(await (await openScript({ autostart: true })).pending.result()).toBe('here')
+})
 
 it('runs each definition once, whether it is a field or a provider, and calls no getter', async () => {
   const audit = provider('audit', (hf) =>
