@@ -73,6 +73,8 @@ const RULES = [
     isExempt: (path) =>
       // It keeps the drivers from closing a connection in a process that is already exiting.
       path === `${PRODUCTION}store/sqlite/sqlite-wal.ts` ||
+      // It masks the values of secret variables in errors.
+      path === `${PRODUCTION}core/text/secrets.ts` ||
       // It searches the PATH for a folder that has both `initdb` and `postgres`.
       path === 'devtools/src/postgres/binaries.ts',
   },

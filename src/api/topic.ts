@@ -210,8 +210,7 @@ export interface Topic<Tx, E extends EventSchemas> extends CommandTopic<E> {
    * accept a string, as `z.coerce.date()` does.
    *
    * If the schema strips a field, that field is neither stored nor sent. So add a new field to the
-   * publisher's schema too, and not only to the consumer's. If the schema needs the stripped fields for its
-   * result, for example because it renames one, all of `data` is stored.
+   * publisher's schema too, and not only to the consumer's.
    *
    * @throws PAYLOAD_INVALID with the path of each invalid field, or CONFIG_INVALID. The event is not added.
    * @see Richardson, "Microservices Patterns" (2018), transactional outbox

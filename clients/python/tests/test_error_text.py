@@ -68,6 +68,13 @@ def test_redacts_the_password_in_a_url(caplog):
     assert "https://shop:***@pay.example/?token=***" in logged
 
 
+def test_redacts_secrets_from_the_environment_and_in_headers(caplog, monkeypatch):
+    monkeypatch.setenv("PARTNER_API_TOKEN", "made-up-4f9a1c7e2b8d6035")
+    monkeypatch.setenv("POSTGRES_PASSWORD", "postgres")
+    text = "postgres: --auth made-up-4f9a1c7e2b8d6035, Authorization: Basic YWRhOnNlY3JldA=="
+    assert "postgres: --auth ***, Authorization: Basic ***" in log_of(caplog, OSError(text))
+
+
 @pytest.mark.parametrize("name", ["key", "api-key", "accessKey", "X-Amz-Signature", "X-Amz-Security-Token"])
 def test_redacts_an_api_key_in_a_url(caplog, name):
     logged = log_of(caplog, OSError(f"no answer from https://files.example/menu?page=2&{name}={PASSWORD}"))

@@ -14,9 +14,32 @@ const CONNECTION_PASSWORD =
 const PARAMETER =
   /([?&;#](?:[\w.-]{0,40}(?:password|secret|token|key|signature|credential)|pwd|sig)=)[^\s&;"']+/gi
 
-/** Replaces the passwords and tokens in the URLs of a text. */
+/** The value of an Authorization header. Without the header's name it needs a digit, so that a sentence stays. */
+const AUTHORIZATION =
+  /(\bauthorization\W{1,4}(?:bearer|basic) |\bbearer (?=[\w.~+/-]{0,500}\d)(?=[\w.~+/-]{16}))[\w.~+/-]+=*/gi
+/** The name of an environment variable that holds a secret. */
+const SECRET_NAME =
+  /(?:PASSWORD|PASSPHRASE|SECRET|TOKEN|KEY|KEY_BASE|CREDENTIALS?|_PASS|_PWD|WEBHOOK(?:_URL)?)$/i
+
+/** Replaces the passwords and tokens in a text: those in URLs and headers, and those from the environment. */
 export function withoutSecrets(text: string): string {
-  return text.replace(CONNECTION_PASSWORD, '$1:***').replace(LOGIN, '$1:***@').replace(PARAMETER, '$1***')
+  return secretsOfEnvironment()
+    .reduce((rest, secret) => rest.replaceAll(secret, '***'), text)
+    .replace(CONNECTION_PASSWORD, '$1:***')
+    .replace(LOGIN, '$1:***@')
+    .replace(PARAMETER, '$1***')
+    .replace(AUTHORIZATION, '$1***')
+}
+
+/**
+ * Masking these values covers every client, whatever its errors look like. A short value is left out unless it mixes
+ * letters and digits, because a password such as `postgres` would match unrelated text.
+ */
+function secretsOfEnvironment(): string[] {
+  return Object.keys(process.env)
+    .flatMap((name) => (SECRET_NAME.test(name) && process.env[name]?.trim()) || [])
+    .filter((value) => value.length >= 16 || (value.length >= 8 && /\d/.test(value) && /[a-z]/i.test(value)))
+    .sort((a, b) => b.length - a.length)
 }
 
 /** Like `withoutSecrets`, but also for mistyped URLs, such as `postgres:/app:secret@db`. Use it on input. */

@@ -23,6 +23,8 @@ class Opaque {
 
 const ROW = { n: 1, hash: 'secret', lines: [{ n: 2, hash: 'secret' }] }
 const N = z.object({ n: z.number() })
+const shouting = (row: object) =>
+  Object.fromEntries(Object.entries(row).map(([name, one]) => [name.toUpperCase(), one]))
 const BOTH = N.extend({ hash: z.string().optional() })
 
 it.each<[string, StandardSchemaV1, unknown]>([
@@ -32,8 +34,50 @@ it.each<[string, StandardSchemaV1, unknown]>([
   ['a transformed field', z.object({ n: z.number().transform((n) => n * 100) }), { n: 1 }],
   ['a date and a default', z.object({ n: z.coerce.date(), m: z.number().default(1) }), { n: 1 }],
   ['a schema that keeps all fields', v.looseObject({}), ROW],
-  ['a renamed field', BOTH.transform(({ n, hash }) => ({ n, other: hash })), ROW],
-  ['a result with private fields', BOTH.transform(({ hash }) => ({ n: new Opaque(hash) })), ROW],
+  ['a renamed field', BOTH.transform(({ n, hash }) => ({ n, other: hash })), { n: 1, hash: 'secret' }],
+  [
+    'a result with private fields',
+    BOTH.transform(({ hash }) => ({ n: new Opaque(hash) })),
+    { n: 1, hash: 'secret' },
+  ],
+  ['a renamed field and a stripped one', N.transform(({ n }) => ({ m: n })), { n: 1 }],
+  [
+    'a renamed list',
+    z.object({ lines: z.array(N) }).transform(({ lines }) => ({ all: lines })),
+    { lines: [{ n: 2 }] },
+  ],
+  [
+    'valibot and a renamed field',
+    v.pipe(
+      v.object({ n: v.number() }),
+      v.transform(({ n }) => ({ m: n })),
+    ),
+    { n: 1 },
+  ],
+  ['a random default', N.extend({ id: z.number().default(Math.random) }), { n: 1 }],
+  ['a class as the result', N.transform((data) => new Opaque(data)), { n: 1 }],
+  ['a number as the result', N.transform(({ n }) => n), { n: 1 }],
+  [
+    'a class as a field',
+    z.object({ lines: z.array(N.transform((line) => new Opaque(line))) }),
+    { lines: [{ n: 2 }] },
+  ],
+  [
+    'a step that renames all fields',
+    z.preprocess(shouting, z.object({ N: z.number() })),
+    { n: 1 },
+  ],
+  [
+    'a result that lists the fields',
+    z.any().transform((row) => Object.keys(row)),
+    { n: null, hash: null, lines: null },
+  ],
+  [
+    'a renamed field that is passed through',
+    z.object({ lines: z.any() }).transform(({ lines }) => ({ all: lines })),
+    { lines: ROW.lines },
+  ],
+  ['a class that hides unread data', z.any().transform((row) => new Opaque(row)), ROW],
 ])('publish stores only the event fields that the schema needs, with %s', async (_, schema, data) => {
   const definition = { events: { e: schema }, key: () => 'k' }
   const encoded = db.hf.topic('t', { ...definition, encode: (event) => ({ value: JSON.stringify(event) }) })

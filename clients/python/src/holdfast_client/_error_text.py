@@ -2,12 +2,13 @@
 
 The log gets a copy of the error. The copy has the names of the classes, the frames, the causes and the
 members of groups, so a tracker such as Sentry can group it. It lacks the values of statements, the secrets in
-URLs, and the variables of the frames, which a tracker would send too.
+URLs, headers and the environment, and the variables of the frames, which a tracker would send too.
 """
 
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Iterator
 from types import FunctionType, TracebackType
@@ -47,8 +48,16 @@ _SECRETS = [
             r"""[^\s&;"']+""",
             r"\1***",
         ),
+        (
+            r"(?i)(\bauthorization\W{1,4}(?:bearer|basic) |\bbearer (?=[\w.~+/-]{0,500}\d)(?=[\w.~+/-]{16}))"
+            r"[\w.~+/-]+=*",
+            r"\1***",
+        ),
     ]
 ]
+_SECRET_NAME = re.compile(
+    r"(?i)(?:PASSWORD|PASSPHRASE|SECRET|TOKEN|KEY|KEY_BASE|CREDENTIALS?|_PASS|_PWD|WEBHOOK(?:_URL)?)$"
+)
 
 
 def log_failure(level: int, error: BaseException, message: str, *args: object) -> None:
@@ -130,6 +139,19 @@ def _cleaned(message: object) -> str:
         text = str(message)
     except Exception:
         return "the message cannot be shown"
+    for secret in _secrets_of_environment():
+        text = text.replace(secret, "***")
     for pattern, kept in _SECRETS:
         text = pattern.sub(kept, text)
     return text
+
+
+def _secrets_of_environment() -> list[str]:
+    """A short value is left out unless it mixes letters and digits, because it would match unrelated text."""
+    values = [value.strip() for name, value in os.environ.items() if _SECRET_NAME.search(name)]
+    secrets = [
+        value
+        for value in values
+        if len(value) >= 16 or (len(value) >= 8 and re.search(r"\d", value) and re.search("[A-Za-z]", value))
+    ]
+    return sorted(secrets, key=len, reverse=True)

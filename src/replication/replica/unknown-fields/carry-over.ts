@@ -1,6 +1,6 @@
 /** Copies the unknown fields of a stored value into the value that replaces it. */
 import { canonicalJson } from '../../../core/validation/json.ts'
-import { isPlain } from '../../../messaging/strip-fields.ts'
+import { isPlain } from '../../../messaging/plain-data.ts'
 import { type Field, missingIn } from './missing-fields.ts'
 
 interface Replaced {

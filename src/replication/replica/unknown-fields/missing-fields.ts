@@ -1,6 +1,6 @@
 /** Compares a value before and after a schema has stripped some of its fields. */
 import { BY_POSITION, originsOf, type Pairing, pairingAt } from '../../../core/validation/list-origins.ts'
-import { isPlain } from '../../../messaging/strip-fields.ts'
+import { isPlain } from '../../../messaging/plain-data.ts'
 
 export interface Field {
   readonly name: string
