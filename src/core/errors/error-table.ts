@@ -476,7 +476,8 @@ const messageErrors = {
     message: (d: { readonly reason: string }) => d.reason,
     cause:
       'A message is not valid JSON or does not match the schema of its topic. A handler can also throw this error.',
-    remedy: 'The message becomes a dead letter without further attempts. Correct the producer or the schema.',
+    remedy:
+      'Correct the producer or the schema. The message becomes a dead letter, but if only the schema rejects it, it is first retried.',
   },
   HANDLER_MISSING: {
     outcome: 'not-applied',

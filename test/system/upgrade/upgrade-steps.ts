@@ -45,6 +45,10 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     text.replaceAll('hf.transaction((tx) => db.insert(', 'hf.transaction((tx) => tx.insert('),
   'Pass `tx` inside your own transactions': (text) =>
     text.replaceAll(/(db\.transaction\(\(tx\) => \w+\.start\()hf/g, '$1tx'),
+  "Accept the risks of an operator's command": (text) =>
+    text.replaceAll(/npx holdfast sagas (?:abandon|compensate) \S+/g, '$& --accept-risk'),
+  'Enable the shutdown hooks of a NestJS worker': (text) =>
+    text.replace(/^await NestFactory\.createApplicationContext\(\w+\)$/gm, '($&).enableShutdownHooks()'),
 }
 
 /** Applies every edit to a page, a program or a command. */
