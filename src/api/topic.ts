@@ -65,10 +65,9 @@ export interface TopicDefinition<E extends EventSchemas> {
   /** Returns the id of the event's entity. Events with the same key are handled in order, one at a time. */
   readonly key: (data: SchemaOutput<E[keyof E]>) => string
   /**
-   * The order of two events with the same key, if concurrent transactions publish them. With `publish` (the
-   * default), they can be handled in either order. With `commit`, they are handled in the order of their
-   * commits. For that, `publish` locks the key until the transaction ends, so other publishers of that key
-   * wait.
+   * The order of two events with the same key, if transactions that share no row commit them at the same moment. With
+   * `publish` (the default), they can be handled in either order. With `commit`, they are handled in the order of their
+   * commits. For that, `publish` locks the key until the transaction ends, so other publishers of that key wait.
    */
   readonly order?: 'publish' | 'commit' | undefined
   /**

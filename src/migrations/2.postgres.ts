@@ -121,4 +121,37 @@ end $holdfast$`,
   `alter table @schema@."holdfast_inbox_session" add column if not exists position_offset bigint`,
   `alter table @schema@."holdfast_inbox_session" add column if not exists position_details text`,
   `alter table @schema@."holdfast_inbox_session" add column if not exists position_at_ms bigint`,
+
+  /**
+   * `is_provisional` is 1 if a message was inserted while the application's own transaction went on. That transaction may
+   * then wait for a row lock, and overwrite what a later publisher has written. So if such a publisher has committed first,
+   * the trigger gives the message a new number, at the commit.
+   *
+   * Stricter isolation levels reject that overwrite, and the trigger's reads would only cause conflicts there.
+   */
+  `alter table @schema@."holdfast_outbox" add column if not exists is_provisional smallint`,
+  `create or replace function @schema@."holdfast_outbox_renumber"() returns trigger
+language plpgsql security definer set search_path = pg_catalog, pg_temp
+set enable_seqscan = off set enable_bitmapscan = off as $holdfast$
+begin
+  if exists (
+    select from @schema@."holdfast_outbox"
+    where name = new.name and partition_no = new.partition_no and sequence > new.sequence
+  ) or exists (
+    select from @schema@."holdfast_outbox_parked"
+    where partition_no = new.partition_no and sequence > new.sequence
+  ) then
+    update @schema@."holdfast_outbox"
+    set sequence = default, published_at_ms = default
+    where name = new.name and partition_no = new.partition_no and sequence = new.sequence;
+  end if;
+  return null;
+end $holdfast$`,
+  `drop trigger if exists "holdfast_outbox_renumber" on @schema@."holdfast_outbox"`,
+  `create constraint trigger "holdfast_outbox_renumber"
+  after insert on @schema@."holdfast_outbox"
+  deferrable initially deferred
+  for each row
+  when (new.is_provisional = 1 and current_setting('transaction_isolation') = 'read committed')
+  execute function @schema@."holdfast_outbox_renumber"()`,
 ]

@@ -52,4 +52,6 @@ export default [
   `alter table "holdfast_inbox_session" add column position_offset integer`,
   `alter table "holdfast_inbox_session" add column position_details text`,
   `alter table "holdfast_inbox_session" add column position_at_ms integer`,
+
+  `alter table "holdfast_outbox" add column is_provisional integer`,
 ]

@@ -33,7 +33,8 @@ export function insertMessages(store: Store, name: string, rows: readonly Outbox
 const insertOneTexts = new WeakMap<Store, string>()
 
 /**
- * Appends one message. The SQL is kept simple and quick to parse, because some libraries
+ * Appends one message in the application's own transaction. PostgreSQL may renumber it at the commit, because it is
+ * provisional (migrations/2.postgres.ts). The SQL is kept simple and quick to parse, because some libraries
  * cannot prepare statements.
  */
 export function insertOne(store: Store, name: string, row: OutboxRow): Statement {
@@ -42,8 +43,8 @@ export function insertOne(store: Store, name: string, row: OutboxRow): Statement
   if (text === undefined) {
     const parameters = sql.join(values.map((value) => sql`${value}`))
     const insert = sql`
-      insert into ${store.table('outbox')} (${sql.names(READY_COLUMNS)})
-      values (${parameters})`
+      insert into ${store.table('outbox')} (${sql.names(READY_COLUMNS)}, is_provisional)
+      values (${parameters}, 1)`
     text = compileSql(insert, store.dialect).text
     insertOneTexts.set(store, text)
   }

@@ -82,8 +82,9 @@ async def publish(
     if order == "commit" and db.is_postgres:
         # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.
         await db.run("select pg_advisory_xact_lock(?)", _lock_id_of(key))
-    into = f"{db.table(schema, 'outbox')} ({_COLUMNS}, has_random_id)"
-    await db.run(f"insert into {into} values ({_MARKS}, ?)", *row, int(id is None))
+    into = f"{db.table(schema, 'outbox')} ({_COLUMNS}, has_random_id, is_provisional)"
+    is_provisional = "1" if db.is_postgres else "null"  # PostgreSQL may renumber the message at COMMIT
+    await db.run(f"insert into {into} values ({_MARKS}, ?, {is_provisional})", *row, int(id is None))
     return message_id
 
 
