@@ -71,6 +71,7 @@ export type {
   ForwardOptions,
   HttpStepOptions,
   MessageOptions,
+  PatchOptions,
   ReceiveOptions,
   ReplyTopic,
   SagaContext,

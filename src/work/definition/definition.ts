@@ -317,6 +317,14 @@ export interface ReceiveOptions<Payload> {
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
 
+/** Lets `s.patched` recognize the sagas that have taken the new path under a deploy that lacked the patch. */
+export interface PatchOptions {
+  /** The name of the first call on the new path, if the old path makes another call there. Default: none. */
+  readonly adds?: string | undefined
+  /** The name of the first call on the old path, if the new path makes another call there. Default: none. */
+  readonly removes?: string | undefined
+}
+
 type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
 
 /** The methods that are available both before and after the pivot. */
@@ -376,13 +384,13 @@ interface Common<Self, Signals extends SignalSchemas> {
   /**
    * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
    * false only if the saga has already passed this point with the old code. Keep the old code until
-   * `check-upgrade` shows that no saga needs it.
+   * `check-upgrade` shows that no saga needs it. If the change has already run without a patch, pass `options`.
    * @example
    * ```ts
    * if (s.patched('send receipt')) await s.step('receipt', () => mail(order))
    * ```
    */
-  patched(id: string): boolean
+  patched(id: string, options?: PatchOptions): boolean
   /**
    * Runs the branches concurrently. If a branch fails, aborts and awaits the others, then throws its error.
    * @example

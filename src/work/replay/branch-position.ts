@@ -4,6 +4,7 @@ import { parseError, restoreError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
+import type { PatchOptions } from '../definition/definition.ts'
 import { type Drawn, seedOf } from '../rows/drawn-values.ts'
 import { type CallKind, type CallRow, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
@@ -314,12 +315,17 @@ export class BranchPosition {
       })
   }
 
-  #next(kind: CallKind, name: string): PositionedCall {
+  /** Returns the full name that the next call with this name gets. */
+  #stepOf(name: string): string {
     const count = (this.#names.get(name) ?? 0) + 1
-    this.#names.set(name, count)
+    return `${this.path}${count === 1 ? name : `${name}#${count}`}`
+  }
+
+  #next(kind: CallKind, name: string): PositionedCall {
+    const step = this.#stepOf(name)
+    this.#names.set(name, (this.#names.get(name) ?? 0) + 1)
     const position = `${this.path}${this.#number}`
     this.#number += 1
-    const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
     const madeAfter = this.run.replay.timeline.lastDelivered
     return {
       kind,
@@ -396,7 +402,7 @@ export class BranchPosition {
   }
 
   /** Implements `s.patched`: returns true if the saga takes the new code path. */
-  patched(id: string): boolean {
+  patched(id: string, { adds, removes }: PatchOptions): boolean {
     const { run, path } = this
     // If the branch's function has already finished, return false instead of throwing. Otherwise a loop that
     // catches the error would spin forever, because it would never reach a call that `#stopsCode` can
@@ -411,6 +417,11 @@ export class BranchPosition {
       this.#number += 1
       return true
     }
+    // The saga may have taken the new path under a deploy that lacked the patch. Its journal then has no marker, but
+    // shows the path by the call at this position.
+    const isNext = (name: string) => found?.kind !== 'patch' && found?.step === this.#stepOf(name)
+    if (adds !== undefined && isNext(adds)) return true
+    if (removes !== undefined && this.#isReplayed()) return !isNext(removes)
     if (this.#isReplayed() || this.signal.aborted || run.env.dry) return run.env.dry && !this.#isReplayed()
     const call: PositionedCall = {
       kind: 'patch',

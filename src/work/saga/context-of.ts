@@ -1,7 +1,9 @@
+import * as v from 'valibot'
 import { toUuid } from '../../core/text/uuid.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
+import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import { runAsReplayed } from '../../store/transaction/enclosing-scope.ts'
-import type { ForwardContext, SagaCode, SagaContext } from '../definition/definition.ts'
+import type { ForwardContext, PatchOptions, SagaCode, SagaContext } from '../definition/definition.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { callAll, callRace } from './branches.ts'
 import { callChild } from './child.ts'
@@ -13,6 +15,11 @@ import { callTcc } from './tcc.ts'
 import { callTransaction } from './transaction.ts'
 import { callTwoPhase } from './two-phase.ts'
 import { callReceive, callSleep } from './wait.ts'
+
+const Patch = v.object({
+  adds: v.optional(storedName()),
+  removes: v.optional(storedName()),
+} satisfies EntriesOf<PatchOptions>)
 
 const CALLS = {
   step: callPlainStep,
@@ -32,7 +39,8 @@ const CALLS = {
 
 /** These return at once. */
 const VALUES: Record<string, (branch: BranchPosition, ...given: never[]) => unknown> = {
-  patched: (branch: BranchPosition, id: string) => branch.patched(id),
+  patched: (branch: BranchPosition, id: string, options?: unknown) =>
+    branch.patched(id, resolveOptions('s.patched', Patch, options)),
   now: (branch: BranchPosition) => branch.lastMs,
   random: (branch: BranchPosition) => branch.draw('random').readUIntBE(0, 6) / 2 ** 48,
   id: (branch: BranchPosition) => toUuid(branch.draw('id')),
