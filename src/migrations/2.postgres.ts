@@ -81,7 +81,7 @@ end $holdfast$`,
 
   /**
    * The results of `concurrencyPerKey` and `ratePerKey.limit` at the start, if those are functions. The index finds
-   * the latest start of a key. See work/claim/key-limits.ts.
+   * the latest start of a key. See work/rows/key-limits.ts.
    */
   `alter table @schema@."holdfast_work" add column if not exists key_concurrency integer`,
   `alter table @schema@."holdfast_work" add column if not exists key_rate integer`,

@@ -838,7 +838,7 @@ const workErrors = {
     cause:
       'During replay, the code made different calls than the journal recorded, or passed them different inputs. The saga waits for matching code.',
     remedy:
-      'If a deploy has changed the code, restore the old code or use `s.patched`. Otherwise the code is not deterministic: use `s.id()` and `s.now()` instead of `randomUUID()` and `Date.now()`, and read changing data in a step. Then see "A saga waits for matching code" in docs/how-to/troubleshooting.md.',
+      'If a deploy has changed the code, guard the change with `s.patched`, and name the step in its option `adds` or `removes`. Otherwise the code is not deterministic: use `s.id()` and `s.now()` instead of `randomUUID()` and `Date.now()`, and read changing data in a step. Then see "A saga waits for matching code" in docs/how-to/troubleshooting.md.',
   },
   SAGA_CALLS_OPEN: {
     outcome: 'unknown',
