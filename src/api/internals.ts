@@ -64,6 +64,8 @@ export interface DefinedConsumer extends ConsumerDefinition {
   group: string
   /** The topic's own broker, if it names one. */
   readonly transport?: Transport | undefined
+  /** True if the consumer was defined with `from: 'beginning'`. Its `from` is then `earliest`. */
+  readonly needsHistory?: boolean
 }
 
 /** The work that one definition adds to a worker. */

@@ -13,6 +13,7 @@ import { recordTransport } from '../messaging/inbox/consumer-life-cycle.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
 import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
+import { historyOnBroker } from '../messaging/queue/history.ts'
 import { createMover } from '../messaging/queue/mover.ts'
 import {
   findUnreadTopics,
@@ -187,6 +188,11 @@ export class MessageParts {
     const { store } = owner
     return this.#use(life, partNameOf(consumer), via, async (broker) => {
       const hasMoved = broker === queue || (await hasUsedQueue(store, consumer))
+      // A group that has used this database's queue was checked there.
+      if (consumer.needsHistory && (broker === queue || !hasMoved)) {
+        if (broker.name !== queue.name) throw historyOnBroker(consumer)
+        await orAbort(prepareGroups(broker, [consumer]), life.stopping)
+      }
       await orAbort(repartition(store, consumer, { broker, hasMoved }), life.stopping)
       await orAbort(recordTransport(store, consumer, broker !== queue), life.stopping)
       // When a group switches from the database queue to the broker, it must not skip the events that reached

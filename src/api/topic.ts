@@ -13,6 +13,7 @@ import {
   flag,
   functionOf,
   lifetimeMs,
+  lifetimeOrForever,
   oneOf,
   resolveOptions,
   storedName,
@@ -77,10 +78,10 @@ export interface TopicDefinition<E extends EventSchemas> {
   readonly maxPayloadBytes?: number | undefined
   /**
    * The queue in the database deletes an event at this age, once all consumers have handled it. A consumer
-   * that you add later gets only the events that are still there. Each event stores the value, so a change
-   * affects only new events. Default: one hour.
+   * that you add later gets only the events that are still there. Pass `false` to keep the events forever. Each
+   * event stores the value, so a change affects only new events. Default: one hour.
    */
-  readonly retentionMs?: number | undefined
+  readonly retentionMs?: number | false | undefined
   /**
    * The queue in the database deletes an event at this age even if a consumer has not handled it. That
    * consumer then never gets the event. Default: an unhandled event is kept forever.
@@ -164,7 +165,14 @@ export type EventHandlers<Tx, E extends EventSchemas> = {
   readonly [Type in keyof E]?: (tx: Tx, data: SchemaOutput<E[Type]>, context: EventContext) => unknown
 }
 
-export interface TopicConsumerOptions extends ConsumerOptions {
+export interface TopicConsumerOptions extends Omit<ConsumerOptions, 'from'> {
+  /**
+   * Where a new consumer begins. With `earliest` (the default), it first handles all events that the topic has retained.
+   * `beginning` does the same, but the worker refuses to start if any have expired, or if they travel through Kafka,
+   * RabbitMQ or NATS. With `latest`, it handles only new events. A consumer that has run before always continues where
+   * it has stopped.
+   */
+  readonly from?: 'beginning' | 'earliest' | 'latest' | undefined
   /**
    * Set it to false if your own client reads the broker and calls `handle`. A worker then does not read the
    * topic for this consumer. Default true.
@@ -298,7 +306,7 @@ const Definition = v.object({
   key: functionOf<(data: unknown) => string>(),
   order: v.optional(oneOf('publish', 'commit'), 'publish'),
   maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
-  retentionMs: v.optional(lifetimeMs, EVENT_RETENTION_MS),
+  retentionMs: v.optional(lifetimeOrForever, EVENT_RETENTION_MS),
   maxRetentionMs: v.optional(lifetimeMs),
   broker: v.optional(storedName()),
   encode: v.optional(functionOf<Encode<unknown>>()),
@@ -307,6 +315,7 @@ const Definition = v.object({
 
 const consumerEntries = {
   ...ConsumerOptions.entries,
+  from: v.optional(oneOf('beginning', 'earliest', 'latest'), 'earliest'),
   subscribe: v.optional(flag, true),
 } satisfies EntriesOf<TopicConsumerOptions>
 const SingleOptions = v.object(consumerEntries)
@@ -380,6 +389,7 @@ export function defineTopic<Tx, E extends EventSchemas>(
     group: string,
     {
       subscribe,
+      from,
       ...work
     }: v.InferOutput<typeof BatchOptions> & Pick<DefinedConsumer, 'handler' | 'batchHandler'>,
   ): TopicConsumer {
@@ -387,6 +397,8 @@ export function defineTopic<Tx, E extends EventSchemas>(
     checkArguments(subject, fitsWithTopic(group, topic))
     const consumer = {
       ...work,
+      from: from === 'beginning' ? 'earliest' : from,
+      needsHistory: from === 'beginning',
       topic,
       name: group,
       group,

@@ -83,7 +83,7 @@ export async function eraseMessages(tx: Transaction, messages: readonly StoredMe
       where topic = ${topic}
         and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)}
         and not ${isUnfinished(tx.store)}`)
-    await lockTopic(tx, topic, count)
+    await lockTopic(tx, topic, { erased: count })
     deleted += count
   }
   return deleted === finished.length

@@ -279,3 +279,13 @@ export const lifetimeMs = v.pipe(
   ageMs,
   v.transform((ms) => Math.min(Math.ceil(ms), FOREVER_MS)),
 )
+
+/** Like `lifetimeMs`, but `false` means forever. */
+export const lifetimeOrForever = v.pipe(
+  valueThat<number | false>(
+    'false, or a number of milliseconds above 0',
+    (ms) => ms === false || (Number.isFinite(ms) && Number(ms) > 0),
+  ),
+  v.transform((ms) => ms || FOREVER_MS),
+  lifetimeMs,
+)

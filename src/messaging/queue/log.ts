@@ -13,6 +13,7 @@ import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/partitions.ts'
+import { requireWholeHistory } from './history.ts'
 import { serverChanged } from './origin-verifier.ts'
 import { retentionOf } from './retention-header.ts'
 
@@ -94,13 +95,18 @@ export async function append(
   tx.beforeCommit(async () => addPending(store, sql`${topics} and m.log_offset >= ${first}`), undefined)
 }
 
-/** Locks the topic until COMMIT, and adds to its number of deleted messages. */
-export async function lockTopic(tx: Transaction, topic: string, removed = 0): Promise<void> {
+/** Locks the topic until COMMIT, and adds to its numbers of messages that have expired or were erased. */
+export async function lockTopic(
+  tx: Transaction,
+  topic: string,
+  { expired = 0, erased = 0 } = {},
+): Promise<void> {
+  const removed = expired + erased
   await tx.execute(sql`
-    insert into ${tx.store.table('queue_topic')} as t (topic, removed)
-    values (${topic}, ${removed})
+    insert into ${tx.store.table('queue_topic')} as t (topic, removed, erased)
+    values (${topic}, ${removed}, ${erased})
     on conflict (topic) do update
-    set removed = t.removed + ${removed}`)
+    set removed = t.removed + ${removed}, erased = coalesce(t.erased, 0) + ${erased}`)
 }
 
 export interface GroupName {
@@ -110,6 +116,8 @@ export interface GroupName {
 
 interface NewGroup extends GroupName {
   readonly from: 'earliest' | 'latest'
+  /** If true, the group is created only if the queue still has all events of the topic. */
+  readonly needsHistory?: boolean
   readonly partitions: number
 }
 
@@ -150,8 +158,10 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
  * Creates a group. Adds the retained messages to its backlog before it locks the `queue_head` row, so that
  * copying them does not stop the queue.
  */
-async function insertGroup(tx: Transaction, { topic, group, from, partitions }: NewGroup): Promise<bigint> {
+async function insertGroup(tx: Transaction, wanted: NewGroup): Promise<bigint> {
+  const { topic, group, from, partitions } = wanted
   const { store } = tx
+  if (wanted.needsHistory) await requireWholeHistory(tx, wanted)
   const id = BigInt(randomInt(2 ** 47))
   await tx.execute(sql`
     insert into ${store.table('queue_group')} (id, topic, group_name, partitions)

@@ -231,7 +231,7 @@ async function removeEnded(tx: Transaction, topic: string): Promise<number> {
           from ${groupPartitions(tx.store)} and g.topic = ${topic}
         )`),
   )
-  await lockTopic(tx, topic, rows.length)
+  await lockTopic(tx, topic, { expired: rows.length })
   return rows.length
 }
 

@@ -64,6 +64,8 @@ export interface TopicGroup {
   readonly topic: string
   readonly group: string
   readonly from?: 'earliest' | 'latest' | undefined
+  /** True for a consumer with `from: 'beginning'`. See history.ts. */
+  readonly needsHistory?: boolean | undefined
 }
 
 /**
@@ -98,10 +100,12 @@ export async function findUnreadTopics(store: Store, own: readonly TopicGroup[])
  * it.
  */
 export async function prepareGroups(broker: Broker, groups: readonly TopicGroup[]): Promise<void> {
-  for (const { topic, group, from } of groups)
-    await broker.prepareGroup?.({ topic, group, ...(from && { from }) }).catch((error: unknown) => {
-      if (!isHoldfastError(error, 'DESTINATION_UNAVAILABLE')) throw error
-    })
+  for (const { topic, group, from, needsHistory } of groups)
+    await broker
+      .prepareGroup?.({ topic, group, ...(from && { from }), ...(needsHistory && { needsHistory }) })
+      .catch((error: unknown) => {
+        if (!isHoldfastError(error, 'DESTINATION_UNAVAILABLE')) throw error
+      })
 }
 
 /** Makes the queue in the database the route again. Messages that are still on the broker stay there. */

@@ -4,6 +4,7 @@ import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import {
   durationMs,
   type EntriesOf,
+  flag,
   isAtMost,
   oneOf,
   privateOption,
@@ -85,6 +86,7 @@ const DeclareOptions = v.object({
   topic: storedName(),
   group: storedName(),
   from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
+  needsHistory: privateOption(v.optional(flag, false)),
 })
 
 export interface DatabaseBroker extends Broker {

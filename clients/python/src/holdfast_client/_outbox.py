@@ -22,6 +22,7 @@ from .errors import InvalidArgumentError
 _OUTBOX = "default"
 _PARTITIONS = 16
 _HEADERS_LIMIT_BYTES = 16_384
+_FOREVER_MS = 100 * TEN_YEARS_MS
 _RETENTION_HEADER = "holdfast-retention"
 _RESERVED_HEADERS = ("holdfast-record", "holdfast-routing-key", _RETENTION_HEADER)
 _COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
@@ -41,16 +42,17 @@ async def publish(
     delay_ms: int | datetime = 0,
     order: Literal["publish", "commit"] = "publish",
     max_payload_bytes: int = 1_048_576,
-    retention_ms: int | None = None,
+    retention_ms: int | Literal[False] | None = None,
     schema: str = DEFAULT_SCHEMA,
 ) -> str:
     """Saves an event in your open transaction and returns its id.
 
     If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do. Events
     with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until COMMIT.
-    The queue keeps a finished event for `retention_ms`, by default an hour. `delay_ms` can also be an aware
-    `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date or a time becomes a
-    string. An `int` key is the same key as its text. Raises InvalidArgumentError before it writes.
+    The queue keeps a finished event for `retention_ms`, by default an hour, or with False forever. `delay_ms`
+    can also be an aware `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date
+    or a time becomes a string. An `int` key is the same key as its text. Raises InvalidArgumentError before
+    it writes.
     """
     key = str(int(key)) if isinstance(key, int) and not isinstance(key, bool) else as_text(cast(str, key))
     message_id = as_text(uuid.uuid4() if id is None else id)
@@ -61,7 +63,7 @@ async def publish(
         is_name("key", key),
         is_name("id", message_id),
         is_delay("delay_ms", delay_ms),
-        retention_ms is None or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
+        retention_ms is None or retention_ms is False or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
@@ -97,7 +99,7 @@ def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | 
     if any(name in headers for name in _RESERVED_HEADERS):
         raise payload_invalid(subject, "$", f"{' and '.join(_RESERVED_HEADERS)} are reserved")
     if retention_ms is not None:
-        headers = {**headers, _RETENTION_HEADER: f"{retention_ms},"}
+        headers = {**headers, _RETENTION_HEADER: f"{_FOREVER_MS if retention_ms is False else retention_ms},"}
     if "traceparent" not in headers and (trace := active_trace()):
         with suppress(InvalidArgumentError):  # the trace must not make a valid event too large
             return encode_json(subject, {**trace, **headers}, _HEADERS_LIMIT_BYTES)
