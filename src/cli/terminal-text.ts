@@ -8,6 +8,7 @@ const COLOURS = {
   WARNING: 33,
   PROBLEM: 31,
   FAILED: 31,
+  STUCK: 31,
   RACE: 31,
   'HALF DONE': 31,
   FAIL: 31,

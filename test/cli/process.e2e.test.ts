@@ -61,6 +61,25 @@ it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s
   expect(JSON.parse(out)).toMatchObject({ checked: 0 })
 })
 
+it('checks an upgrade with the worker of holdfast.config.mjs, and shows a stuck saga as stuck', async () => {
+  const cwd = folder.file('configured')
+  mkdirSync(join(cwd, 'node_modules'), { recursive: true })
+  linkPackages(cwd, 'libsql')
+  writeFileSync(
+    join(cwd, 'holdfast.config.mjs'),
+    `import { holdfast, silentLog } from 'holdfast'
+     const hf = holdfast('sqlite:app.db', { log: silentLog })
+     const order = hf.saga('order', async (s) => { await s.pivot('charge', () => {}); throw new Error('a bug') })
+     await hf.migrate()
+     await order.start(hf, undefined, { id: 'a' })
+     export default hf.worker([order])`,
+  )
+  await run(['worker', '--drain'], { cwd })
+  const { code, out } = await run(['sagas', 'check-upgrade'], { cwd })
+  expect([code, out.trim()]).toEqual([0, '1 saga replayed, 0 would break'])
+  expect((await run(['status'], { cwd })).out).toContain('STUCK: 1 saga of "order"')
+})
+
 it('points to the script for NestJS if the module of check-upgrade exports no saga', async () => {
   const module = folder.file('app.module.mjs')
   writeFileSync(module, 'export class AppModule {}')

@@ -106,6 +106,7 @@ const busy: Status = {
       name: 'order.placed',
       cause: '3fa2c19b70',
       reason: 'too large',
+      isStuck: false,
       count: { value: 2, isCapped: false },
       oldestAgeMs: 90_000,
     },

@@ -15,6 +15,8 @@ export interface FailureGroup {
   readonly cause: string
   /** The innermost cause of the newest item, in one line. */
   readonly reason: string
+  /** True if the newest item is stuck, and has therefore not ended. */
+  readonly isStuck: boolean
   readonly count: Count
   readonly oldestAgeMs: number
 }

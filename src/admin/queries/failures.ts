@@ -11,6 +11,7 @@ export const FAILURES = {
     part: 'dead-letter',
     error: sql`coalesce(error, reason)`,
     definition: sql`null`,
+    phase: sql`null`,
     grouping: {
       table: 'dead_letter',
       columns: ['topic', 'cause'],
@@ -22,6 +23,7 @@ export const FAILURES = {
     part: 'work',
     error: sql`reason`,
     definition: sql`kind`,
+    phase: sql`phase`,
     grouping: {
       table: 'work',
       columns: ['name', 'cause'],
@@ -57,8 +59,8 @@ export async function groupFailures(
   kind: FailureGroup['kind'],
 ): Promise<Groups<FailureGroup>> {
   const { store } = reader
-  const { error, definition, grouping }: { error: Sql; definition: Sql; grouping: Grouping<string> } =
-    FAILURES[kind]
+  const { error, definition, phase } = FAILURES[kind]
+  const { grouping }: { grouping: Grouping<string> } = FAILURES[kind]
   const { table, columns, partial, order } = grouping
   const [lead] = columns as [string]
   const { groups, hasMore } = await countGroups(reader, grouping)
@@ -76,8 +78,8 @@ export async function groupFailures(
   const rows =
     keys.length === 0
       ? []
-      : await store.read<{ place: number; error: string | null; definition: string | null }>(sql`
-          select place, ${ofNewest(error)} as error, ${ofNewest(definition)} as definition
+      : await store.read<{ place: number } & Record<'error' | 'definition' | 'phase', string | null>>(sql`
+          select place, ${ofNewest(error)} as error, ${ofNewest(definition)} as definition, ${ofNewest(phase)} as phase
           from ${keyRows(reader, columns, keys)}`)
   const newest = new Map(rows.map((row) => [Number(row.place), row]))
   return {
@@ -90,6 +92,7 @@ export async function groupFailures(
         name,
         cause,
         reason: toReason(reader, newest.get(place)?.error ?? '', name),
+        isStuck: newest.get(place)?.phase === 'stuck',
         count,
         oldestAgeMs,
       }

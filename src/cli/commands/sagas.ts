@@ -2,7 +2,9 @@ import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
 import { checkUpgrade } from '../../work/operator/check-upgrade.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, listValue, textValue } from '../command.ts'
+import { findConfig } from '../config.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { loadEnvFile } from '../read-text.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { ACCEPT_RISK, runAs, withAdmin } from '../with-admin.ts'
 import { bulkOptions, findSelected } from '../work/filters.ts'
@@ -201,7 +203,8 @@ const checkUpgradeCommand: Command = {
     module: {
       type: 'string',
       value: 'FILE',
-      summary: 'the module (JavaScript or TypeScript) that exports the new sagas',
+      summary:
+        'the module (JavaScript or TypeScript) that exports the new sagas; default: holdfast.config.ts',
     },
   },
   examples: [
@@ -211,8 +214,10 @@ const checkUpgradeCommand: Command = {
     },
   ],
   async run(invocation) {
-    const path = textValue(invocation, 'module')
-    if (path === undefined) throw usageError('--module FILE is missing')
+    const module = textValue(invocation, 'module')
+    const path = module ?? findConfig(invocation)
+    if (path === undefined) throw usageError('there is no holdfast.config.ts, so pass --module FILE')
+    if (module === undefined) loadEnvFile()
     const definitions = await loadSagas(path, textValue(invocation, 'shard'))
     return withStore(invocation, async ({ store }) => {
       const report = await checkUpgrade(store, definitions)

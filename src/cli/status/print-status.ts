@@ -84,8 +84,8 @@ function printFailures(groups: Status['failures'], store: string): string[] {
   return [
     ...groups
       .slice(0, GROUPS_SHOWN)
-      .flatMap(({ type, name, cause, reason, count, oldestAgeMs }) => [
-        `FAILED: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", ` +
+      .flatMap(({ type, name, cause, reason, isStuck, count, oldestAgeMs }) => [
+        `${isStuck ? 'STUCK' : 'FAILED'}: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", ` +
           `the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
         `  once fixed, run: holdfast retry${store} --cause ${cause}`,

@@ -899,9 +899,9 @@ const workErrors = {
       `${d.subject} did not arrive within ${d.timeoutMs} ms`,
     cause:
       'A signal or a reply did not arrive in time. In NestJS, `run` and `result` also throw this error if they still wait at the end of a shutdown. ' +
-      'The outcome is then `unknown`, because the work continues in another process.',
+      'The outcome is then `unknown`, because the work continues in another process, so look it up by its id.',
     remedy:
-      'Catch the error in the saga function, or let the saga compensate. After a shutdown, look up the work by its id.',
+      'If you expect this timeout, catch the error. To compensate without counting as a failure, then throw `STEP_REFUSED`.',
   },
 } as const satisfies Record<string, ErrorKind>
 
