@@ -37,6 +37,28 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     { ttlMs: SESSION_MS, tooShortMs: SESSION_MS - 1, rounds: 6, endsUnrenewed: false },
   )
 
+  it('leaves no watch behind if the predecessor of a waiter has just left', async () => {
+    const clients: object[] = []
+    const connect = () => {
+      const client = open()
+      clients.push(client)
+      return client
+    }
+    await using first = locksOn(zookeeperLocks(connect))
+    await using second = locksOn(zookeeperLocks(connect))
+    const takeTurns = async (locks: typeof first, name: string) => {
+      for (let turn = 0; turn < 12; turn++) await (await locks.acquire(name, { ttlMs: 60_000 })).release()
+    }
+    const names = Array.from({ length: 10 }, (_, n) => `watches-${process.pid}-${n}`)
+    await Promise.all([first, second].flatMap((locks) => names.map((name) => takeTurns(locks, name))))
+    // The driver sends all these watches again when it reconnects.
+    const watchesOf = (client: object): string[] => {
+      const { watcherManager } = Object(client).connectionManager
+      return [...watcherManager.getExistenceWatcherPaths(), ...watcherManager.getDataWatcherPaths()]
+    }
+    await expect.poll(() => clients.flatMap(watchesOf)).toEqual([])
+  })
+
   it('recovers if the connection is lost in the middle of a packet', async () => {
     let cutNext = false
     await using proxy = await proxyTo(url, (bytes, near) => {

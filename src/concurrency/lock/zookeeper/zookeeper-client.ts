@@ -10,7 +10,7 @@ export interface ZookeeperLike {
   remove(path: string, version: number, callback: Callback<void>): void
   getChildren(path: string, callback: Callback<string[]>): void
   exists(path: string, callback: Callback<ZookeeperStat | null>): void
-  exists(path: string, watcher: () => void, callback: Callback<ZookeeperStat | null>): void
+  getData(path: string, watcher: () => void, callback: Callback<unknown>): void
 }
 
 export interface ZookeeperStat {

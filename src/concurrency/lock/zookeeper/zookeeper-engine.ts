@@ -364,6 +364,6 @@ class ZookeeperEngine implements LockEngine {
       if (waiter.watching === path) waiter.watching = undefined
       waiter.wake()
     }
-    if (!(await session.stat(path, changed))) changed()
+    if (!(await session.watch(path, changed))) changed()
   }
 }

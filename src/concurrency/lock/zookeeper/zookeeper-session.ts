@@ -160,14 +160,23 @@ export class ZookeeperSession {
     }
   }
 
+  /** Returns the metadata of a node, or null if the node does not exist. */
+  stat(path: string): Promise<ZookeeperStat | null> {
+    return this.#call((done) => this.#client.exists(path, done))
+  }
+
   /**
-   * Returns the metadata of a node, or null if the node does not exist. If `changed` is passed, the same
-   * request sets a watch that calls it when the node changes.
+   * Sets a watch that calls `changed` when the node changes, or returns false if the node does not exist. `exists` would watch
+   * a missing node too, forever, and the driver resends all watches in one packet when it reconnects.
    */
-  stat(path: string, changed?: () => void): Promise<ZookeeperStat | null> {
-    return this.#call((done) =>
-      changed === undefined ? this.#client.exists(path, done) : this.#client.exists(path, changed, done),
-    )
+  async watch(path: string, changed: () => void): Promise<boolean> {
+    try {
+      await this.#call((done) => this.#client.getData(path, changed, done))
+      return true
+    } catch (error) {
+      if (codeOf(error) === NO_NODE) return false
+      throw error
+    }
   }
 
   /**
