@@ -147,6 +147,7 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
   })
   return {
     name: broker.name,
+    msSinceThrottled: broker.msSinceThrottled,
     ...(broker.identify && { identify: broker.identify.bind(broker) }),
     ...(broker.timeoutMs !== undefined && { timeoutMs: broker.timeoutMs }),
     ...(broker.defaultPrefetch !== undefined && { defaultPrefetch: broker.defaultPrefetch }),
@@ -179,10 +180,12 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
         const origin = delivery.message.headers[ORIGIN] ?? 'another program'
         // Acknowledge another store's event right away, instead of opening a transaction only to skip it.
         if (wantsOnlyOwn && origin !== own && origin.startsWith(system)) return delivery.ack()
-        const { message, redelivered } = delivery
+        const { message, redelivered, isReread = false, mayBeDeleted = false } = delivery
         deliver({
           message: from(origin, origin === own ? withoutIdPrefix(message, prefix) : message),
           redelivered,
+          isReread,
+          mayBeDeleted,
           ack: () => delivery.ack(),
           release: () => delivery.release(),
         })

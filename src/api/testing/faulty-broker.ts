@@ -123,6 +123,7 @@ export function faultyBroker(broker: Broker, options: FaultyBrokerOptions): Brok
 
   return {
     name: broker.name,
+    msSinceThrottled: broker.msSinceThrottled,
     ...(broker.identify && { identify: broker.identify.bind(broker) }),
     partitionsOf: (group) => broker.partitionsOf(group),
     ...(broker.partitionOfKey && { partitionOfKey: broker.partitionOfKey.bind(broker) }),

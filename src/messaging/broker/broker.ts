@@ -1,3 +1,5 @@
+import type { Throttled } from './throttle.ts'
+
 /**
  * A message as it is sent to a broker. The payload is JSON text, unless the topic has `encode` or another
  * program has written the record. record.ts describes how a message holds bytes.
@@ -63,7 +65,7 @@ export interface BatchOrigin {
  * Guarantee: a message with the result `stored` survives the crash of any one process and reaches every group
  * at least once. All messages of a key are in one partition of their topic, in the order of publishing.
  */
-export interface Broker extends AsyncDisposable {
+export interface Broker extends AsyncDisposable, Throttled {
   readonly name: string
   /**
    * Returns an id that distinguishes this broker from others with the same `name`. It must survive a restore and a change of
@@ -86,7 +88,8 @@ export interface Broker extends AsyncDisposable {
    *
    * Guarantee: a message is stored only if all earlier messages of the batch with the same key are stored,
    * even if their topics differ.
-   * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is unreachable.
+   * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is unreachable. Time for which the
+   * broker throttles the client does not count.
    * @throws the signal's reason if the signal is aborted before anything was sent
    * @throws an error with the outcome `not-applied`: BROKER_UNAVAILABLE, STALE_FENCE if another relay has
    * taken over, or an error that only an operator can fix, such as SCHEMA_VERSION_MISMATCH

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { linkSignals } from '../../core/time/abort.ts'
 import type { Clock } from '../../core/time/clock.ts'
-import { after } from '../../core/time/timer.ts'
+import { afterUnthrottled, type Throttled } from './throttle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /**
@@ -9,12 +9,13 @@ import { brokerUnavailable } from './unavailable.ts'
  * Rethrows abort reasons and permanent errors unchanged, and wraps other errors in BROKER_UNAVAILABLE.
  */
 export async function publishWithTimeout<T>(
-  { label, clock, timeoutMs }: { readonly label: string; readonly clock: Clock; readonly timeoutMs: number },
+  limits: { readonly label: string; readonly clock: Clock; readonly timeoutMs: number } & Throttled,
   signals: readonly AbortSignal[],
   publish: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
+  const { label, clock, timeoutMs } = limits
   const { signal, abort, unlink } = linkSignals(...signals)
-  const alarm = after(clock, timeoutMs, () =>
+  const alarm = afterUnthrottled(clock, timeoutMs, limits, () =>
     abort(brokerUnavailable(label, new Error(`no reply within ${timeoutMs} ms`))),
   )
   setMaxListeners(0, signal) // one listener for each message in flight

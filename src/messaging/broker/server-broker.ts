@@ -7,10 +7,11 @@ import type { BrokerLifecycle } from './lifecycle.ts'
 import { publishWithTimeout } from './publish-timeout.ts'
 import { openSubscription, type ServerConsumer, type ServerSubscription } from './subscription.ts'
 import { SuspendedDestinations } from './suspended.ts'
+import type { Throttled } from './throttle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /** The parts of a broker that differ between Kafka, RabbitMQ and NATS. */
-interface BrokerAdapter {
+interface BrokerAdapter extends Throttled {
   readonly name: string
   readonly publishTimeoutMs: number
   readonly clock: Clock
@@ -35,10 +36,11 @@ export interface PublishSignals {
 /** Builds a `Broker` from an adapter, adding validation, timeouts and an orderly shutdown. */
 export function serverBroker(adapter: BrokerAdapter): Broker {
   const { name, publishTimeoutMs: timeoutMs, clock, lifecycle, connection, createConsumer } = adapter
-  const context = { lifecycle, connection, clock, prefetches: new Map<string, number>() }
+  const { msSinceThrottled } = adapter
+  const context = { lifecycle, connection, clock, msSinceThrottled, prefetches: new Map<string, number>() }
   const close = () => lifecycle.close(adapter.close)
   const send = (batch: readonly Message[], callerSignal: AbortSignal) => {
-    const limits = { label: connection.label, clock, timeoutMs }
+    const limits = { label: connection.label, clock, timeoutMs, msSinceThrottled }
     const publish = (signal: AbortSignal) => adapter.publish(batch, { signal, callerSignal })
     return lifecycle.trackPublish(publishWithTimeout(limits, [callerSignal, lifecycle.signal], publish))
   }
@@ -50,6 +52,7 @@ export function serverBroker(adapter: BrokerAdapter): Broker {
   return {
     name,
     timeoutMs,
+    msSinceThrottled,
 
     async partitionsOf(options) {
       lifecycle.assertOpen()

@@ -28,6 +28,7 @@ import type { Delivery, GroupPosition, Message, SubscribeOptions, Subscription }
 import { ByteLimit } from './byte-limit.ts'
 import type { BrokerConnection } from './connection.ts'
 import type { BrokerLifecycle } from './lifecycle.ts'
+import { type Throttled, withinUnthrottled } from './throttle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /** These timeouts are needed because an unhealthy server may never reply. */
@@ -70,7 +71,7 @@ interface SubscriptionRequest {
   readonly createConsumer: (options: SubscribeOptions) => ServerConsumer
 }
 
-interface SubscriptionContext {
+interface SubscriptionContext extends Throttled {
   /**
    * Remembers each topic's prefetch for new subscriptions. If they started with the full prefetch, large
    * messages could break the connection.
@@ -156,7 +157,7 @@ export class ServerSubscription implements Subscription {
         if (!signal.aborted) this.#fail(reason)
       },
     })
-    await within(clock, OPEN_MS, orAbort(opening, this.#ended.signal))
+    await withinUnthrottled(clock, OPEN_MS, this.#context, orAbort(opening, this.#ended.signal))
     if (consumer.groupPosition !== undefined) this.groupPosition = consumer.groupPosition.bind(consumer)
   }
 

@@ -120,7 +120,12 @@ export async function fetchAlone(
   offset: bigint,
   maxBytes: number,
 ): Promise<Fetched> {
-  return (await request(connection, [{ leader, offset }], 0, maxBytes)).responses[0]?.partitions[0] ?? {}
+  for (;;) {
+    const { responses, throttleTimeMs } = await request(connection, [{ leader, offset }], 0, maxBytes)
+    const fetched: Fetched = responses[0]?.partitions[0] ?? {}
+    // A node that enforces a quota withholds the records, and reads the next request when the client may have them.
+    if (!throttleTimeMs || fetched.records?.length) return fetched
+  }
 }
 
 function request(

@@ -49,6 +49,8 @@ export interface Replies {
   produceV9: { responses: { name: string; partitionResponses: { index: number; errorCode: number }[] }[] }
   /** A server that throttles the client returns an empty list. */
   fetchV13: {
+    readonly throttleTimeMs?: number
+
     responses: { topicId: string; partitions: (Fetched & { partitionIndex: number; errorCode: number })[] }[]
   }
   listOffsetsV7: { topics: [{ partitions: [{ offset: bigint }] }] }

@@ -95,6 +95,9 @@ const Options = v.object({
   log: ownLog,
 } satisfies EntriesOf<KafkaOptions>)
 
+/** A quota is logged again after the client has stayed below it for this long. */
+const QUOTA_LOG_MS = 3_600_000
+
 export interface KafkaBroker extends Broker {
   /** Creates the topic if it does not exist. */
   declare(options: { topic: string }): Promise<void>
@@ -136,7 +139,9 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
   const cluster = new Cluster(bootstrapBrokers.map(parseKafkaAddress) as KafkaAddress[], {
     ...settings,
     driver,
+    onThrottled,
   })
+  let throttledUntilMs = Number.NEGATIVE_INFINITY
   const topics = new KafkaTopics(cluster, settingsOf)
   const producer = new Producer(cluster, topics)
   const startPositions = new StartPositions({ cluster, topics, producer, topic: startsTopic })
@@ -158,6 +163,7 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
       lifecycle,
       connection,
       publish,
+      msSinceThrottled: () => clock.monotonic() - throttledUntilMs,
       destinationOf: (message) => `${message.topic}:${recordOf(message).partition}`,
       partitionsOf: ({ topic }) => reload(topic),
       createConsumer,
@@ -182,6 +188,16 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
         sum += await cluster.retry(() => lagOf(groupPartitionOf({ ...names, partition })), lifecycle.signal)
       return sum
     },
+  }
+
+  function onThrottled(ms: number): void {
+    const nowMs = clock.monotonic()
+    if (nowMs - throttledUntilMs > QUOTA_LOG_MS)
+      log.warn('Kafka slows this client down because of a quota; raise the quota if events lag', {
+        clientId: settings.clientId,
+        throttleTimeMs: ms,
+      })
+    throttledUntilMs = Math.max(throttledUntilMs, nowMs + ms)
   }
 
   function createConsumer(options: SubscribeOptions): KafkaConsumer {

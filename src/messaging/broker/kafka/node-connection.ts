@@ -1,5 +1,7 @@
 import type { Clock } from '../../../core/time/clock.ts'
 import { within } from '../../../core/time/timer.ts'
+import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
+import { withinUnthrottled } from '../throttle.ts'
 import { isUnreadable, replyIn } from './errors.ts'
 import type { KafkaAddress, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
 
@@ -9,6 +11,8 @@ export interface NodeConnectionOptions {
   readonly connection: object
   readonly requestTimeoutMs: number
   readonly clock: Clock
+  /** Called if the node has announced that it will not read this connection for `ms`, because of a quota. */
+  readonly onThrottled: (ms: number) => void
 }
 
 /** A connection to one Kafka node. It never reconnects, so that callers notice a restart of the node. */
@@ -18,13 +22,15 @@ export class NodeConnection {
   readonly #connection: KafkaConnectionLike
   #connected: unknown
   #isClosed = false
+  /** A node that enforces a quota replies at once, and then does not read the connection until this time (KIP-219). */
+  #throttledUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(address: KafkaAddress, options: NodeConnectionOptions) {
     const { driver, clientId, connection, requestTimeoutMs } = options
     this.#options = options
     this.#address = address
     // The driver's timeouts are longer, so that the timeout in `request` expires first.
-    const limits = { connectTimeout: 2 * requestTimeoutMs, requestTimeout: 2 * requestTimeoutMs }
+    const limits = { connectTimeout: 2 * requestTimeoutMs, requestTimeout: TIMER_MAX_MS }
     this.#connection = new driver.Connection(clientId, { ...connection, ...limits })
     this.#connection.on('error', () => this.close())
     this.#connection.on('close', () => this.close())
@@ -41,9 +47,19 @@ export class NodeConnection {
   async request<Name extends keyof Replies>(name: Name, ...args: unknown[]): Promise<Replies[Name]> {
     const { clock, requestTimeoutMs } = this.#options
     const timeoutError = () => this.#timeoutError()
+    const node = { msSinceThrottled: () => clock.monotonic() - this.#throttledUntilMs }
     try {
-      return (await within(clock, requestTimeoutMs, this.#send(name, args), timeoutError)) as Replies[Name]
+      const reply = await withinUnthrottled(
+        clock,
+        requestTimeoutMs,
+        node,
+        this.#send(name, args),
+        timeoutError,
+      )
+      this.#noteThrottling(reply)
+      return reply as Replies[Name]
     } catch (error) {
+      this.#noteThrottling(replyIn(error))
       if (replyIn(error) === undefined && !isUnreadable(error)) this.close()
       throw error
     }
@@ -65,6 +81,13 @@ export class NodeConnection {
     this.#isClosed = true
     void this.#connection.close()
     this.#connection.socket?.destroy() // `close` alone would wait until the node has read all pending data
+  }
+
+  #noteThrottling(reply: unknown): void {
+    const { throttleTimeMs = 0 } = (reply ?? {}) as { throttleTimeMs?: number }
+    if (throttleTimeMs <= 0) return
+    this.#throttledUntilMs = this.#options.clock.monotonic() + throttleTimeMs
+    this.#options.onThrottled(throttleTimeMs)
   }
 
   #timeoutError(): Error {

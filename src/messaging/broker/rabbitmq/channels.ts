@@ -36,6 +36,11 @@ export class RabbitChannels {
     if (!driver.ready) connection.down(lastErrorOf(driver))
   }
 
+  /** The size of the largest frame that the driver sends. */
+  get frameMax(): number {
+    return (this.#driver as Internals)._state?.frameMax ?? Number.POSITIVE_INFINITY
+  }
+
   /** Opens a channel. Throws BROKER_UNAVAILABLE if the driver is not connected. */
   async open(signal: AbortSignal): Promise<RabbitChannelLike> {
     await this.connection.ready(signal)
@@ -60,11 +65,12 @@ export class RabbitChannels {
   }
 }
 
-/** Private fields of the driver. Only logs and errors use them, so a missing field is harmless. */
+/** Private fields of the driver. The adapter also works if one is missing. */
 interface Internals {
   readonly _opt?: {
     readonly hosts?: readonly { readonly hostname: string; readonly port: string | number }[]
   }
+  readonly _state?: { readonly frameMax?: number }
   readonly _socket?: { readonly errored?: Error | null }
 }
 

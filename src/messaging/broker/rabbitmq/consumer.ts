@@ -1,3 +1,4 @@
+import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import type { SubscribeOptions } from '../broker.ts'
 import type { ServerConsumer, ServerConsumerEvents } from '../subscription.ts'
@@ -11,12 +12,17 @@ import type { RabbitChannelLike } from './rabbitmq-client.ts'
  */
 const SAFE_DELIVERIES_MAX = 10
 
+/** How often a consumer checks that no other store has taken its group over. Until it leaves, the other one gets nothing. */
+const OWNER_CHECK_MS = 5_000
+
 interface RabbitConsumerContext {
   readonly channels: RabbitChannels
   readonly clock: Clock
   readonly queue: string
   /** Creates or checks the queues of the group, unless this process has already done so. */
   readonly declare: () => Promise<void>
+  /** Marks the queue as this store's, or throws GROUP_TAKEN. Undefined if the queue has no mark. */
+  readonly claim: (() => Promise<void>) | undefined
   /** Makes the next `declare` create the queues again, in case they were deleted. */
   readonly forget: () => void
 }
@@ -42,7 +48,7 @@ export class RabbitConsumer implements ServerConsumer {
   }
 
   async open({ signal, deliver, fail }: ServerConsumerEvents): Promise<void> {
-    const { channels, clock, declare, queue } = this.#context
+    const { channels, clock, declare, claim, queue } = this.#context
     const { topic, prefetch, mayDecodeId } = this.#options
     const end = (reason: unknown): void => {
       this.#isConsuming = false
@@ -56,6 +62,7 @@ export class RabbitConsumer implements ServerConsumer {
     // The server cancels the consumer if the queue was deleted or has lost its leader.
     channel.on('basic.cancel', (_tag, error) => end(error))
     await declare()
+    await claim?.()
     await channel.basicQos({ prefetchCount: prefetch })
     await channel.basicConsume({ queue }, (message) => {
       const tag = message.deliveryTag as number
@@ -67,6 +74,17 @@ export class RabbitConsumer implements ServerConsumer {
       )
     })
     this.#isConsuming = true
+    if (claim !== undefined) this.#watchOwner(claim, signal).catch(fail)
+  }
+
+  async #watchOwner(claim: () => Promise<void>, signal: AbortSignal): Promise<never> {
+    for (;;) {
+      await this.#context.clock.sleep(OWNER_CHECK_MS, signal)
+      // The consumer's own channel reveals an outage.
+      await claim().catch((error: unknown) => {
+        if (isHoldfastError(error, 'GROUP_TAKEN')) throw error
+      })
+    }
   }
 
   async close(): Promise<void> {

@@ -20,8 +20,7 @@ export interface RabbitAddress {
   readonly mandatory: boolean
 }
 
-/** Returns undefined if a field is too long for AMQP. */
-export function toRabbit(message: Message, to: RabbitAddress): [RabbitEnvelope, Buffer] | undefined {
+export function toRabbit(message: Message, to: RabbitAddress): [RabbitEnvelope, Buffer] {
   const record = toWire(message, { hasKeys: false })
   const body = toBuffer(record.value) ?? Buffer.alloc(0)
   const properties: RabbitProperties = body[0] === 0x7b || body[0] === 0x5b ? { contentType: JSON_TYPE } : {}
@@ -33,13 +32,34 @@ export function toRabbit(message: Message, to: RabbitAddress): [RabbitEnvelope, 
   const key = message.key ?? ''
   const routingKey =
     record.routingKey ?? (isShort(key) ? key : key.slice(0, SHORT_BYTES_MAX / 3).toWellFormed())
-  if (![routingKey, ...Object.values(properties), ...headers.map(([name]) => name)].every(isShort))
-    return undefined
   const id = isShort(message.id) && { messageId: message.id }
   return [
     { ...to, routingKey, durable: true, ...id, ...properties, headers: Object.fromEntries(headers) },
     body,
   ]
+}
+
+/** The bytes of a frame of headers without its texts: its own header and end, the flags, the delivery mode and a timestamp. */
+const FRAME_BYTES = 8 + 14 + 1 + 8 + 4
+
+/**
+ * Returns the reason why RabbitMQ can never accept this envelope, if there is one. Sending it would close the channel, and so
+ * fail all other messages in flight.
+ */
+export function refusalOfEnvelope(envelope: RabbitEnvelope, frameMax: number): string | undefined {
+  const { routingKey, messageId, headers } = envelope
+  const properties = [messageId, ...PROPERTIES.map((name) => envelope[name])].filter(
+    (text) => text !== undefined,
+  )
+  if (![routingKey, ...properties, ...Object.keys(headers)].every(isShort))
+    return 'its routing key, a property or a header name has more than 255 bytes'
+  if ('CC' in headers || 'BCC' in headers) return 'RabbitMQ reserves the headers CC and BCC'
+  let bytes = FRAME_BYTES
+  for (const text of properties) bytes += 1 + Buffer.byteLength(text)
+  for (const [name, value] of Object.entries(headers))
+    bytes += 6 + Buffer.byteLength(name) + Buffer.byteLength((value as string | Buffer | null) ?? '')
+  if (bytes <= frameMax) return undefined
+  return `its headers need a frame of ${bytes} bytes, but frameMax of the connection is ${frameMax}`
 }
 
 export function fromDelivery(

@@ -2,7 +2,7 @@ import type { Message, PublishResult } from '../broker.ts'
 import { ID_HEADER } from '../envelope.ts'
 import { refused, refusedPermanently } from '../refused.ts'
 import { destinationUnavailable } from '../unavailable.ts'
-import { type RabbitAddress, toRabbit } from './envelope.ts'
+import { type RabbitAddress, refusalOfEnvelope, toRabbit } from './envelope.ts'
 import type { RabbitChannelLike, RabbitMessageLike } from './rabbitmq-client.ts'
 
 /**
@@ -29,13 +29,10 @@ export class PublisherChannel {
   }
 
   /** Publishes a message and waits for the server's confirmation. Never rejects. */
-  async send(message: Message, to: RabbitAddress): Promise<PublishResult> {
+  async send(message: Message, to: RabbitAddress, frameMax: number): Promise<PublishResult> {
     const content = toRabbit(message, to)
-    if (content === undefined)
-      return refusedPermanently(
-        'rabbitmq',
-        'its routing key, a property or a header name has more than 255 bytes',
-      )
+    const refusal = refusalOfEnvelope(content[0], frameMax)
+    if (refusal !== undefined) return refusedPermanently('rabbitmq', refusal)
     try {
       await this.#channel.basicPublish(...content)
       // Wait one turn of the event loop to learn whether the message was unroutable. RabbitMQ sends

@@ -25,6 +25,11 @@ export function defaultQueue(exchange: string, group: string): string {
   return `${encodeName(exchange, 160, '.')}:${encodeName(group, 90, '.')}`
 }
 
+/** Returns the name of the queue that says which store reads the group's default queue. See owner.ts. */
+export function ownerQueue(exchange: string, group: string): string {
+  return `${encodeName(exchange, 160, '.')}:${encodeName(group, 88, '.')}:owner`
+}
+
 /** Creates a queue that receives all messages of a topic or fanout exchange. */
 export async function declareQueue(
   channel: RabbitChannelLike,

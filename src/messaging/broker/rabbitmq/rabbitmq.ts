@@ -29,8 +29,9 @@ import type { ServerSubscription } from '../subscription.ts'
 import { brokerUnavailable, destinationUnavailable, missingDestination } from '../unavailable.ts'
 import { RabbitChannels } from './channels.ts'
 import { RabbitConsumer } from './consumer.ts'
+import { claimQueue } from './owner.ts'
 import { PublisherChannel } from './publisher-channel.ts'
-import { declareQueue, defaultQueue } from './queues.ts'
+import { declareQueue, defaultQueue, ownerQueue } from './queues.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
 /** These timeouts are needed because an unhealthy server may never reply. */
@@ -215,6 +216,11 @@ export function rabbitmqBroker(
         declared.get(topic)?.delete(group)
         await channel.queueDelete({ queue: defaultQueue(exchangeOf(topic), group) })
       })
+      await withChannel((channel) =>
+        channel.queueDelete({ queue: ownerQueue(exchangeOf(topic), group) }),
+      ).catch((error: RabbitError) => {
+        if (error.code !== 'ACCESS_REFUSED') throw error // without that permission, there is no mark
+      })
     },
   }
 
@@ -231,14 +237,19 @@ export function rabbitmqBroker(
   }
 
   function createConsumer(options: SubscribeOptions): RabbitConsumer {
-    const { topic, group, partition } = options
+    const { topic, group, partition, storeMark } = options
     const queue = queuesOf(topic, group)[partition]
     if (queue === undefined) throw new Error(`group ${group} has no queue for partition ${partition}`)
+    const isMarked =
+      createTopics && storeMark !== undefined && queue === defaultQueue(exchangeOf(topic), group)
     return new RabbitConsumer(options, {
       channels: consuming,
       clock,
       queue,
       declare: () => declare(topic, group),
+      claim: isMarked
+        ? () => claimQueue(withChannel, ownerQueue(exchangeOf(topic), group), { topic, group, storeMark })
+        : undefined,
       forget: () => groups.forget(groupKey(topic, group)),
     })
   }
@@ -263,7 +274,7 @@ export function rabbitmqBroker(
       const channel = topic.value
       try {
         return await orAbort(
-          channel.send(message, { exchange: exchangeOf(message.topic), mandatory }),
+          channel.send(message, { exchange: exchangeOf(message.topic), mandatory }, publishing.frameMax),
           signal,
         )
       } catch (error) {

@@ -3,11 +3,11 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { LogFields } from '../../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { orAbort } from '../../../core/time/abort.ts'
-import { within } from '../../../core/time/timer.ts'
 import { raiseEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import { readServerRun } from '../../../store/server-run.ts'
 import { untilVisible } from '../../../store/transaction/citus-visibility.ts'
 import type { Message, PublishResult } from '../../broker/broker.ts'
+import { withinUnthrottled } from '../../broker/throttle.ts'
 import { outboxSource } from '../../dead-letters/source.ts'
 import type { Deleter } from './deleter.ts'
 import {
@@ -225,7 +225,7 @@ export class RelayPublisher {
       const publishing = broker.publish(batch, { signal: route.controller.signal, publisher })
       // A broker that ignores the signal must not delay `stop`.
       const reply = orAbort(publishing, route.controller.signal)
-      return within(store.clock, limitMs, reply, () => {
+      return withinUnthrottled(store.clock, limitMs, broker, reply, () => {
         const details = { broker: broker.name, reason: `no reply for ${limitMs} ms` }
         const error = new HoldfastError('BROKER_UNAVAILABLE', details, { outcome: 'unknown' })
         abortPublish(route, error)
