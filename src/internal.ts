@@ -7,6 +7,7 @@ export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
 export { toInspectable } from './core/errors/thrown.ts'
 export { plural } from './core/text/plural.ts'
 export { oneLine, printable } from './core/text/printable.ts'
+export { shellWord } from './core/text/shell-word.ts'
 export { readTextFile } from './core/text/text-file.ts'
 export {
   type Check,

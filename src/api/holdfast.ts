@@ -11,7 +11,7 @@ import {
   log as logOption,
   objectWith,
   resolveOptions,
-  storedName,
+  schemaName,
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
@@ -270,7 +270,7 @@ const TransactionSchema = v.object({
 
 /** Each `holdfast` function extends this schema with its own options. */
 export const HoldfastOptions = v.object({
-  schema: v.optional(storedName(63)),
+  schema: v.optional(schemaName),
   once: v.optional(OnceRetention, {}),
   broker: v.optional(
     valueThat<NonNullable<HoldfastOptions['broker']>>(

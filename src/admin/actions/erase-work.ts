@@ -1,5 +1,6 @@
 /** Erases work items, and the copies of their data: in children, parents, barriers, messages and the audit log. */
 
+import { shellWord } from '../../core/text/shell-word.ts'
 import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
 import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
 import { replanned } from '../../store/sql/planner.ts'
@@ -139,7 +140,8 @@ async function describeUnreached(
       )
     order by id`)
   const lines = callers.map(
-    ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${id}" in each`,
+    ({ id }) =>
+      `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${shellWord(id)}" in each`,
   )
   if (key === undefined) return lines
   const found =

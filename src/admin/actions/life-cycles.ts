@@ -1,6 +1,7 @@
 /** The actions that rename, remove and take over consumers, and that run, pause and retire schedules. */
 
 import { plural } from '../../core/text/plural.ts'
+import { shellWord } from '../../core/text/shell-word.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { consumerScope } from '../../messaging/consumer-id.ts'
 import {
@@ -107,7 +108,7 @@ async function previewRemoval(
   const hasOwnRows = waiting + Number(row?.dead) + Number(row?.leases) > 0
   const kept =
     `the group "${group}" keeps its events, because another store reads it or has asked for it; ` +
-    `if that service is retired, run "holdfast consumers remove ${name} --force --topic ${topic}"`
+    `if that service is retired, run "holdfast consumers remove ${shellWord(name)} --force --topic ${shellWord(topic)}"`
 
   const deletes = `deletes ${counted(waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${topic}"`
   const warnings = [deletes]

@@ -1,5 +1,6 @@
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
+import { shellWord } from '../../core/text/shell-word.ts'
 import { consumerScope, scopeOfSource } from '../../messaging/consumer-id.ts'
 import { consumerIdSql } from '../../messaging/consumer-id-sql.ts'
 import { outboxOf, outboxSource } from '../../messaging/dead-letters/source.ts'
@@ -133,7 +134,7 @@ async function findStoppedConsumers(reader: BoundedReader): Promise<Unattended[]
       level: 'warning',
       subject: `consumer "${group}" of topic "${topic}"`,
       found: `no process has run the consumer "${name}" of "${topic}" for ${printAge(stoppedMs)}`,
-      advice: `start a process with this consumer; if it is retired, run "holdfast consumers remove ${name}"`,
+      advice: `start a process with this consumer; if it is retired, run "holdfast consumers remove ${shellWord(name)}"`,
       oldestAgeMs: stoppedMs,
     }))
 }
@@ -152,9 +153,9 @@ async function findTakenGroups({ store }: BoundedReader): Promise<Unattended[]> 
       `the consumer "${name}" of "${topic}" reads nothing, ` +
       `because another store (${mark.slice(0, 8)}) has its position on the broker`,
     advice:
-      `if this store replaces the other, copy its records as in the guide "Grow your system", and run "holdfast consumers take-over ${name}"; ` +
+      `if this store replaces the other, copy its records as in the guide "Grow your system", and run "holdfast consumers take-over ${shellWord(name)}"; ` +
       'if the consumer has moved to the other store, finish its retrying events and dead letters here, and deploy without it; ' +
-      `otherwise deploy another name; after either deploy, run "holdfast consumers remove ${name}"`,
+      `otherwise deploy another name; after either deploy, run "holdfast consumers remove ${shellWord(name)}"`,
   }))
 }
 

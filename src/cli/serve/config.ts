@@ -8,6 +8,7 @@ import {
   durationMs,
   flag,
   resolveOptions,
+  schemaName,
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
@@ -68,7 +69,7 @@ const Config = v.object({
   store: database,
   /** Additional databases whose outboxes are relayed. */
   databases: v.optional(v.array(database, 'must be an array of connection strings'), []),
-  schema: v.optional(storedName(63)),
+  schema: v.optional(schemaName),
   services: v.optional(anyObject, {}),
   /** The Thrift port, for clients that submit transactions or use locks and ids. */
   listen: v.optional(

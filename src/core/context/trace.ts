@@ -35,7 +35,14 @@ export function activeTrace(rootName?: string): TraceHeaders | undefined {
  * because the result is added to outgoing requests, where arbitrary headers could change their behavior.
  */
 export function foreignTrace(headers: unknown): TraceHeaders | undefined {
-  return keepSendable(W3C_HEADERS.map((name) => [name, Object(headers)[name]]))
+  return keepSendable(
+    Object.entries(withLowerCaseNames(Object(headers))).filter(([name]) => W3C_HEADERS.includes(name)),
+  )
+}
+
+/** The names of trace headers are valid in any case, but tracers look for them in lower case. */
+export function withLowerCaseNames<Value>(headers: Readonly<Record<string, Value>>): Record<string, Value> {
+  return Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]))
 }
 
 export function encodeTrace(trace: TraceHeaders | undefined): string | null {

@@ -3,6 +3,8 @@
  * without logic. The type of each error's `details` and the reference page on errors are both derived from it.
  */
 
+import { shellWord } from '../text/shell-word.ts'
+
 /** Whether the write of a failed call took effect. */
 export type Outcome = 'applied' | 'not-applied' | 'unknown'
 
@@ -533,7 +535,7 @@ const messageErrors = {
       `consumer "${d.group}" of "${d.topic}" reads nothing, because another store (${d.mark.slice(0, 8)}) has its position on the broker; ` +
       'if it has moved there, finish its failed events here and deploy without it; ' +
       'if it is a different consumer, give it another name; ' +
-      `if this store replaces the other, copy its records as in the guide "Grow your system", and run "holdfast consumers take-over ${d.group}"`,
+      `if this store replaces the other, copy its records as in the guide "Grow your system", and run "holdfast consumers take-over ${shellWord(d.group)}"`,
     cause:
       'Two databases have a consumer of the same name and topic. If both read, each would get only a part of the events.',
     remedy:

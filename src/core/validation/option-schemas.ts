@@ -212,6 +212,12 @@ export function storedName(maxLength = 200) {
   )
 }
 
+/** PostgreSQL cuts a longer name off, so two long names could mean the same schema. */
+export const schemaName = v.pipe(
+  storedName(63),
+  v.check((name) => Buffer.byteLength(name) <= 63, 'must have at most 63 bytes in UTF-8'),
+)
+
 /** A fencing token or an epoch. It must fit in a signed 64-bit column. */
 export const storedToken = valueThat<bigint>(
   'a bigint from 0 to 2^63 - 1',

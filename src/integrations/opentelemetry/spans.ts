@@ -7,7 +7,7 @@
  */
 
 import type { Attributes, Context, Exception, Link, Span } from '@opentelemetry/api'
-import { TRACE_CHANNEL, type TraceRequest } from '../../core/context/trace.ts'
+import { TRACE_CHANNEL, type TraceRequest, withLowerCaseNames } from '../../core/context/trace.ts'
 import type { ChannelCalls, ContextChange } from '../../core/diagnostics/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
 import { errorText } from '../../core/errors/error-text.ts'
@@ -202,7 +202,8 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
   }
 
   function contextOf(message: Pick<ContextChange, 'headers'> | undefined, base = ROOT_CONTEXT): Context {
-    return propagation.extract(base, message?.headers ?? {})
+    const headers = message?.headers ?? {}
+    return propagation.extract(base, { ...withLowerCaseNames(headers), ...headers })
   }
 
   function traceIdOf(other: Context): string | undefined {

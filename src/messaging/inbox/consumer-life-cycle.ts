@@ -16,6 +16,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { Log } from '../../core/diagnostics/log.ts'
+import { shellWord } from '../../core/text/shell-word.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
@@ -97,17 +98,18 @@ function checkFormerName(
   listed: readonly Omit<ConsumerName, 'group'>[],
   log: Log,
 ): void {
-  const current = later.at(-1)?.name
+  const current = (later.at(-1) as StoredName).name
   const isListed = later.some((row) => listed.some((one) => one.topic === topic && one.name === row.name))
   const hasExpired = later.some(({ deployedAgoMs }) => Number(deployedAgoMs) > FORMER_NAME_MS)
   const problem =
     `this is a former name of "${current}", so each would get only a part of the events; for a new consumer, ` +
-    `choose another name or run "holdfast consumers release ${name}"`
+    `choose another name or run "holdfast consumers release ${shellWord(name)}"`
   checkArguments(
     `consumer "${name}" of "${topic}"`,
     isListed
       ? problem
-      : !hasExpired || `${problem}; for a rollback, run "holdfast consumers rename ${current} ${name}"`,
+      : !hasExpired ||
+          `${problem}; for a rollback, run "holdfast consumers rename ${shellWord(current)} ${shellWord(name)}"`,
   )
   log.warn(
     'a consumer has a former name, and shares its events with the current name; if it is a different consumer, stop it and run "holdfast consumers release"',

@@ -49,6 +49,12 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     text.replaceAll(/npx holdfast sagas (?:abandon|compensate) \S+/g, '$& --accept-risk'),
   'Enable the shutdown hooks of a NestJS worker': (text) =>
     text.replace(/^await NestFactory\.createApplicationContext\(\w+\)$/gm, '($&).enableShutdownHooks()'),
+  "Give each service's consumer its own name on RabbitMQ": (text) =>
+    text.replaceAll("consumer('notify', sendText)", "consumer('notify-by-text', sendText)"),
+  'Shorten a schema name of more than 63 bytes': (text) =>
+    text.replaceAll(/(?<=schema = ')[^']+/g, (name) =>
+      Buffer.from(name).toString('utf8', 0, 63).replace('\ufffd', ''),
+    ),
 }
 
 /** Applies every edit to a page, a program or a command. */

@@ -40,6 +40,13 @@ def is_name(name: str, value: object, length_max: int = 200) -> bool | str:
     return length <= length_max or f"{name} must have at most {length_max} characters, got {length}"
 
 
+def is_schema(name: str, value: object) -> bool | str:
+    """PostgreSQL cuts a longer name off, so two long names could mean the same schema."""
+    if (problem := is_name(name, value, 63)) is not True:
+        return problem
+    return len(str(value).encode()) <= 63 or f"{name} must have at most 63 bytes in UTF-8"
+
+
 def is_word(name: str, value: object, length_max: int) -> bool | str:
     is_valid = (
         isinstance(value, str) and re.fullmatch(rf"[\w-]{{1,{length_max}}}", value, re.ASCII) is not None

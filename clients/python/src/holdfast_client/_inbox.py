@@ -14,7 +14,7 @@ from ._commits import UNFINISHED, unfinished
 from ._database import DEFAULT_SCHEMA, Database
 from ._keys import key_of
 from ._schema import begin_write, check_version
-from ._tracing import continue_trace, read_trace
+from ._tracing import continue_trace, trace_in
 from .errors import InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
@@ -92,7 +92,7 @@ def event_span(event: Event, consumer: str) -> AbstractContextManager[None]:
         "messaging.consumer.group.name": consumer,
         "messaging.message.id": event.id,
     }
-    trace = read_trace(event.headers.get) if isinstance(event.headers, Mapping) else {}
+    trace = trace_in(event.headers) if isinstance(event.headers, Mapping) else {}
     return continue_trace(trace, f"process {event.topic}", "CONSUMER", attributes)
 
 

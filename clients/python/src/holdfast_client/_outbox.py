@@ -63,7 +63,9 @@ async def publish(
         is_name("key", key),
         is_name("id", message_id),
         is_delay("delay_ms", delay_ms),
-        retention_ms is None or retention_ms is False or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
+        retention_ms is None
+        or retention_ms is False
+        or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
@@ -100,7 +102,7 @@ def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | 
         raise payload_invalid(subject, "$", f"{' and '.join(_RESERVED_HEADERS)} are reserved")
     if retention_ms is not None:
         headers = {**headers, _RETENTION_HEADER: f"{_FOREVER_MS if retention_ms is False else retention_ms},"}
-    if "traceparent" not in headers and (trace := active_trace()):
+    if "traceparent" not in map(str.lower, headers) and (trace := active_trace()):
         with suppress(InvalidArgumentError):  # the trace must not make a valid event too large
             return encode_json(subject, {**trace, **headers}, _HEADERS_LIMIT_BYTES)
     return encode_json(subject, dict(headers), _HEADERS_LIMIT_BYTES) if headers else None

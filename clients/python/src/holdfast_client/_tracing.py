@@ -32,9 +32,14 @@ def read_trace(header: Callable[[str], object]) -> Trace:
     }
 
 
+def trace_in(headers: Mapping[str, object]) -> Trace:
+    """Returns the trace in the headers of an event or a start, whose names may have any case."""
+    return read_trace({name.lower(): value for name, value in headers.items()}.get)
+
+
 def decode_trace(text: str | None) -> Trace:
     try:
-        return read_trace(json.loads(text or "{}").get)
+        return trace_in(json.loads(text or "{}"))
     except (ValueError, AttributeError, RecursionError):
         return {}
 

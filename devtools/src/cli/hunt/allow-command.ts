@@ -1,3 +1,4 @@
+import { shellWord } from 'holdfast/internal'
 import { type Invocation, withoutLogins } from 'holdfast/internal/cli'
 import type { Project } from '../../hunt/record/launch.ts'
 import { LOCALHOST, NewLocalPorts } from '../../hunt/record/local-ports.ts'
@@ -35,13 +36,9 @@ export function allowCommandOf(
   const words = ['npx', 'holdfast', 'hunt', ...options, ...(command.length > 0 ? ['--', ...command] : [])]
   // Remove secrets, because reports end up in CI logs.
   const shown = withoutSecrets(words.map(withoutPassword), localSecrets(project))
-  return { missing, line: shown.map(quoted).join(' ') }
+  return { missing, line: shown.map(shellWord).join(' ') }
 }
 
 function withoutPassword(word: string): string {
   return word.includes('://') ? withoutLogins(word) : word
-}
-
-function quoted(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
 }

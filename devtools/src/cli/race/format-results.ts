@@ -1,7 +1,7 @@
 /** Formats the results of `holdfast race` as text, GitHub annotations and JUnit XML. */
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
-import { oneLine, printable } from 'holdfast/internal'
+import { oneLine, printable, shellWord } from 'holdfast/internal'
 import { titleOf as findingTitle, raceLines } from '../../hunt/report/terminal.ts'
 import { type RaceReport, renderReport } from '../../race/index.ts'
 import { headline } from '../../race/report/difference-text.ts'
@@ -38,10 +38,10 @@ export function renderRaceResults(
       if (isFailure(result)) return `${titleOf(result)}: NOT SEARCHED\n  ${printable(result.message)}\n`
       if ('name' in result) return crashText(result)
       const { name } = result.report
-      const only = several ? ` --only ${shellQuote(name)}` : ''
+      const only = several ? ` --only ${shellWord(name)}` : ''
       return renderReport(result.report, {
         full,
-        command: `holdfast race ${shellQuote(pathOf(result.file))}${only}`,
+        command: `holdfast race ${shellWord(pathOf(result.file))}${only}`,
       })
     })
     .join('\n')
@@ -63,11 +63,6 @@ function titleOf({ race, file }: SearchFailure): string {
 function pathOf(file: string): string {
   const path = relative(process.cwd(), file)
   return path.startsWith('..') ? file : path
-}
-
-/** Quotes the text for a POSIX shell, if necessary. */
-function shellQuote(text: string): string {
-  return /^[\w./@:-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`
 }
 
 /**

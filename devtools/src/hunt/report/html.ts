@@ -1,7 +1,7 @@
 /**
  * Renders the results of a hunt as one self-contained HTML page, with the colors and fonts of Holdfast's studio. Pure.
  */
-import { plural } from 'holdfast/internal'
+import { plural, shellWord } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
 import { placeText } from '../../race/report/source-location.ts'
 import { type Entry, fails, type Standing } from '../search/findings/entries.ts'
@@ -114,7 +114,9 @@ function card(entry: Entry, at: number, { accepted, acceptedFile }: HuntReport):
     ['Remedy', fails(entry) ? escaped(remedy) : ''],
     [
       'Repeat',
-      all.flatMap(({ file }) => (file === undefined ? [] : code(`npx holdfast race ${file}`))).join('<br>'),
+      all
+        .flatMap(({ file }) => (file === undefined ? [] : code(`npx holdfast race ${shellWord(file)}`)))
+        .join('<br>'),
     ],
     [
       'Accept',

@@ -8,7 +8,7 @@
  */
 
 import { dirname } from 'node:path'
-import { oneLine, plural } from 'holdfast/internal'
+import { oneLine, plural, shellWord } from 'holdfast/internal'
 import type { Harm } from '../../race/oracle/harm.ts'
 import type { Gap } from '../model.ts'
 import { CRASH } from '../plan/crash-suspects.ts'
@@ -88,7 +88,7 @@ export function findingsOf(report: HuntReport, standing: Standing): HuntFinding[
 
 export function acceptGapsCommand({ acceptedFile }: HuntReport): string {
   const folder = dirname(acceptedFile)
-  return `npx holdfast hunt${folder === 'races' ? '' : ` --out ${folder}`} --accept-gaps "your reason"`
+  return `npx holdfast hunt${folder === 'races' ? '' : ` --out ${shellWord(folder)}`} --accept-gaps "your reason"`
 }
 
 export function openGapsOf({ gaps = [], accepted }: HuntReport): Gap[] {

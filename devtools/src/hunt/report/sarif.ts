@@ -2,7 +2,9 @@
  * Formats the findings for code scanning, so that each appears on its line in a pull request. Pure.
  * @see https://docs.oasis-open.org/sarif/sarif/v2.1.0/sarif-v2.1.0.html
  */
+
 import { join } from 'node:path'
+import { shellWord } from 'holdfast/internal'
 import { fails } from '../search/findings/entries.ts'
 import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../search/findings/finding.ts'
 import { isNote } from '../search/findings/rank.ts'
@@ -100,7 +102,10 @@ function resultOf(finding: HuntFinding, folder: string): object {
     ...explanationOf(finding),
     `Remedy: ${remedy}`,
   ]
-  const text = [...sentences, ...(file === undefined ? [] : [`Repeat: npx holdfast race ${file}`])].join('\n')
+  const text = [
+    ...sentences,
+    ...(file === undefined ? [] : [`Repeat: npx holdfast race ${shellWord(file)}`]),
+  ].join('\n')
   return {
     ruleId: ruleId(anomaly),
     level: isNote(rank) ? 'note' : 'error',

@@ -1,6 +1,6 @@
 /** Formats the results of a hunt for a terminal. Paths and commands are never broken across lines. Pure. */
 
-import { oneLine, plural } from 'holdfast/internal'
+import { oneLine, plural, shellWord } from 'holdfast/internal'
 import { cut } from '../../race/report/escape-text.ts'
 import { placeText } from '../../race/report/source-location.ts'
 import { ONE_PROCESS } from '../model.ts'
@@ -104,7 +104,7 @@ export function raceLines(finding: HuntFinding, width: number): string[] {
     ),
     ...stepLines(finding, width),
     ...wrapped(finding.remedy, width, '  remedy: '),
-    ...(finding.file === undefined ? [] : [`  repeat: npx holdfast race ${finding.file}`]),
+    ...(finding.file === undefined ? [] : [`  repeat: npx holdfast race ${shellWord(finding.file)}`]),
   ]
 }
 
