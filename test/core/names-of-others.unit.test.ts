@@ -16,7 +16,8 @@ it.skipIf(process.platform === 'win32').each(['order-7', 'order 7; echo x', "it'
 
 it('limits the name of a schema in bytes', () => {
   expect(v.is(schemaName, `${'ü'.repeat(31)}a`)).toBe(true)
-  expect(() => holdfast('sqlite::memory:', { schema: 'ü'.repeat(32) })).toThrow('63 bytes')
+  // The options are checked before any connection is made.
+  expect(() => holdfast('postgres://127.0.0.1/shop', { schema: 'ü'.repeat(32) })).toThrow('63 bytes')
 })
 
 it('finds the headers of a trace in any case', () => {

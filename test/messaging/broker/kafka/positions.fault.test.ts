@@ -1,5 +1,5 @@
 import * as driver from '@platformatic/kafka'
-import { describePositions } from '../positions.ts'
+import { describePositions } from '../positions/suite.ts'
 import { asOperator, describeKafka } from './cluster.ts'
 
 await describeKafka('Kafka with one node', {}, ({ url }) => {

@@ -7,9 +7,9 @@ import { LaggingCluster } from '#support/database/lagging-standby'
 import { keepState } from '#support/go-back'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
-import { type OwnTransaction, sql } from '../../../src/index.ts'
-import { freshShop, openShop, record } from '../../api/messages/shop.ts'
-import { openBroker } from './open-broker.ts'
+import { type OwnTransaction, sql } from '../../../../src/index.ts'
+import { freshShop, openShop, record } from '../../../api/messages/shop.ts'
+import { openBroker } from '../open-broker.ts'
 
 type Handler = (tx: OwnTransaction, id: string, context: { signal: AbortSignal }) => Promise<unknown>
 

@@ -3,8 +3,8 @@ import { jetstreamManager } from '@nats-io/jetstream'
 import { connect } from '@nats-io/transport-node'
 import { expect, it, onTestFinished } from 'vitest'
 import { describeWith, natsServer } from '#support/servers'
-import { freshShop } from '../../api/messages/shop.ts'
-import { describePositions, openBilling } from './positions.ts'
+import { freshShop } from '../../../api/messages/shop.ts'
+import { describePositions, openBilling } from './suite.ts'
 
 describeWith(await natsServer(), 'NATS', (servers) => {
   async function manager() {
