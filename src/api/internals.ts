@@ -5,6 +5,7 @@ import { checkArguments, show } from '../core/validation/arguments.ts'
 import { INTERNALS, SHARDS, WORK } from '../core/validation/private-keys.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
+import type { ConsumerCode } from '../messaging/inbox/renamed-consumers.ts'
 import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { StopLimits } from '../primitives/worker/drain.ts'
@@ -62,6 +63,7 @@ export interface DefinedConsumer extends ConsumerDefinition {
   readonly name: string
   /** The name that the consumer had before any rename. Valid only after `resolveGroups`. */
   group: string
+  readonly code?: ConsumerCode
   /** The topic's own broker, if it names one. */
   readonly transport?: Transport | undefined
   /** True if the consumer was defined with `from: 'beginning'`. Its `from` is then `earliest`. */

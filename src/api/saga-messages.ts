@@ -26,7 +26,13 @@ import {
   replyMessage,
 } from '../work/saga/message-step.ts'
 import { createReplyCollector } from '../work/saga/replies-in-transit.ts'
-import { commandBarrierOf, reachedBarrier, sagaHandlers, stepRetentionMs } from './barriers.ts'
+import {
+  commandBarrierOf,
+  reachedBarrier,
+  sagaHandlers,
+  stepRetentionMs,
+  wasAppliedWithoutBarrier,
+} from './barriers.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
 import type { DefinedConsumer } from './internals.ts'
@@ -45,8 +51,7 @@ const HandlerOptions = v.object({ retentionMs: stepRetentionMs, participant: v.o
 /**
  * Returns an event handler for the commands of `s.message`. Wrap the handlers of the command and of its
  * compensation. Each takes effect at most once. If the compensation arrives first, for example because the
- * command is a dead letter, neither runs, and a warning is logged. To add it to a running consumer, wrap the
- * command's handler first, and the compensation's only when the older sagas have finished.
+ * command is a dead letter, neither runs, and a warning is logged.
  *
  * To decline a command whose saga waits for a reply, throw `new HoldfastError('STEP_REFUSED', { reason })`. The
  * transaction rolls back, the saga's call throws SAGA_STEP_FAILED, and the compensation does not run here. Every
@@ -99,6 +104,12 @@ export function sagaHandler<Tx, Data>(
     try {
       await callIn(tx as AnyTransaction, options, async (open) => {
         const claimed = await claimCommand(open, command, consumer)
+        if (
+          call.phase === 'compensate' &&
+          consumer &&
+          (await wasAppliedWithoutBarrier(open, consumer, context))
+        )
+          await barrierFor(claimed).run(open, { ...call, phase: 'do', applied: false }, async () => {})
         await barrierFor(claimed).run(open, claimed.call, async () => {
           hasRun = true
           const sagaId = parseIdentity(call.saga)?.id ?? call.saga

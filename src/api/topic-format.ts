@@ -4,7 +4,6 @@ import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import type { Message } from '../messaging/broker/broker.ts'
 import {
   type BrokerRecord,
   brokerRecordOf,
@@ -15,6 +14,7 @@ import {
   toBytes,
 } from '../messaging/broker/record.ts'
 import { checkSize, toCheckedJson } from '../messaging/checked-json.ts'
+import { TYPE_HEADER } from '../messaging/event-type.ts'
 import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
 import { schemaRejection } from '../messaging/inbox/schema-rejection.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
@@ -111,7 +111,11 @@ export class TopicFormat {
     const id = given?.id ?? randomUUID()
     const content = contentOf(toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key), key)
     checkSize(subject, content.payload, maxPayloadBytes)
-    const headers = { ...given?.headers, ...content.headers }
+    const headers = {
+      ...given?.headers,
+      ...content.headers,
+      ...(given?.id !== undefined && { [TYPE_HEADER]: type }),
+    }
     if (decode !== undefined) {
       // Check now that consumers can read the record.
       const read = yield* wait(this.#decode({ ...content, headers }))
@@ -127,7 +131,9 @@ export class TopicFormat {
    */
   async toEvent(message: ReceivedMessage, isWanted: (type: string) => boolean) {
     const event =
-      this.#options.decode === undefined ? this.#unwrap(message) : await this.#decode(message as Message)
+      this.#options.decode === undefined
+        ? this.#unwrap(message)
+        : await this.#decode(message as ReceivedMessage<string>)
     if (event === undefined) return undefined
     const declared = this.declares(event.type)
     if (declared !== true)

@@ -30,10 +30,10 @@ import {
   type HandlerContext,
   IGNORED,
 } from '../messaging/inbox/consumer-options.ts'
-import { idempotencyRecordOf } from '../messaging/inbox/handle.ts'
+import { recordEvents } from '../messaging/inbox/event-records.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
+import { hashOfHandlers } from '../messaging/inbox/renamed-consumers.ts'
 import { EVENT_RETENTION_MS } from '../messaging/queue/retention-header.ts'
-import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
 import { isHoldfast } from '../store/orm/call-in.ts'
@@ -41,9 +41,8 @@ import type { Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
 import { noteRepeatableCall } from '../work/attempts/application-function.ts'
 import type { CommandTopic } from '../work/definition/definition.ts'
-import { commandConsumers } from '../work/saga/command-consumers.ts'
 import { MESSAGE_HEADERS } from '../work/saga/message-step.ts'
-import { compensatesDeclined, sagaHandlers, warnIfNoBarrier } from './barriers.ts'
+import { admitSagaMessage, recordDeadCommand, sagaHandlers } from './barriers.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
 import { stepsInOrAlone } from './in-transaction.ts'
 import {
@@ -127,7 +126,7 @@ export type EventToEncode<E extends EventSchemas> = {
 
 export interface PublishOptions {
   /**
-   * Identifies the event. If you publish twice with the same id, each consumer handles the first event and
+   * Identifies the event. If you publish twice with the same id and type, each consumer handles the first event and
    * skips the second, as long as it remembers the first (its `retentionMs`). Default: a random UUID.
    */
   readonly id?: string | undefined
@@ -264,8 +263,7 @@ export interface Topic<Tx, E extends EventSchemas> extends CommandTopic<E> {
    * not declare an event's type, the event is retried, so that an old worker does not drop a new event during
    * a deploy.
    *
-   * Holdfast remembers the handled events under `name`. If you change the name, all retained events are
-   * handled again, unless you first run `holdfast consumers rename`.
+   * Holdfast remembers the handled events under `name`. Run `holdfast consumers rename` before you change it.
    *
    * @throws CONFIG_INVALID for an invalid name or option, or a handler of an undeclared type
    * @example
@@ -367,20 +365,19 @@ export function defineTopic<Tx, E extends EventSchemas>(
     const { group, retentionMs } = (defined[WORK].consumer ?? defined[WORK].unsubscribed) as DefinedConsumer
     // The inbox has checked only the record's id for duplicates. If `decode` has returned another id, check
     // that one too.
+    let keyId = message.recordId
     if (event.id !== message.id) {
-      const record = idempotencyRecordOf(group, { topic, id: storableName(event.id) })
-      if ((await writeIdempotencyRecord(tx, { ...record, retentionMs })).kind === 'repeated') return undefined
+      const id = storableName(event.id)
+      const [recordId] = await recordEvents(tx, { group, topic, retentionMs }, [{ id, type: event.type }])
+      if (recordId === undefined) return undefined
+      keyId = recordId === id ? event.id : recordId
     }
     if (message.headers[MESSAGE_HEADERS.saga] !== undefined) {
-      const consumer = commandConsumers.get(tx) ?? { group, topic }
-      const hasBarrier = sagaHandlers.has(handlerOf(event.type) as object)
-      if (!hasBarrier && (await compensatesDeclined(owner, tx, consumer, message.headers))) return undefined
-      commandConsumers.set(tx, consumer)
-      if (message.headers[MESSAGE_HEADERS.phase] === 'compensate')
-        warnIfNoBarrier(owner, tx, consumer, defined)
+      const handler = handlerOf(event.type) as object
+      if (!(await admitSagaMessage(owner, tx, { group, topic }, handler, message))) return undefined
     }
     const { key, publishedAtMs } = message
-    const idempotencyKey = hashToUuid([group, topic, event.id].join('\0'))
+    const idempotencyKey = hashToUuid([group, topic, keyId].join('\0'))
     return { ...event, key: key ?? '', idempotencyKey, headers: applicationHeaders(message), publishedAtMs }
   }
 
@@ -392,11 +389,21 @@ export function defineTopic<Tx, E extends EventSchemas>(
       from,
       ...work
     }: v.InferOutput<typeof BatchOptions> & Pick<DefinedConsumer, 'handler' | 'batchHandler'>,
+    given: { readonly handlers: ReadonlyMap<string, object>; readonly options: TopicConsumerOptions | undefined },
   ): TopicConsumer {
     checkArguments(subject, isName('name', group, 150))
     checkArguments(subject, fitsWithTopic(group, topic))
+    // All functions from `sagaHandler` have the same text, and their barrier already prevents a repeat.
+    const hasBarrier = [...given.handlers.values()].some((handler) => sagaHandlers.has(handler))
+    const code = {
+      hash: hasBarrier ? undefined : hashOfHandlers(given.handlers),
+      hasStart: given.options?.from !== undefined,
+      definedNames: consumerNamesOf(owner, topic).add(group),
+    }
     const consumer = {
       ...work,
+      code,
+      onDeadLetter: recordDeadCommand,
       from: from === 'beginning' ? 'earliest' : from,
       needsHistory: from === 'beginning',
       topic,
@@ -480,7 +487,12 @@ export function defineTopic<Tx, E extends EventSchemas>(
         checkHasRun(await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context }))
         return undefined
       }
-      const defined = define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
+      const defined = define(
+        'topic.consumer',
+        name,
+        { ...tuning, handler, maxBatchSize: 1 },
+        { handlers, options },
+      )
       return defined
     },
 
@@ -494,10 +506,24 @@ export function defineTopic<Tx, E extends EventSchemas>(
         if (events.length > 0)
           checkHasRun(await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context))
       }
-      const defined = define('topic.batchConsumer', name, { ...tuning, batchHandler })
+      const defined = define(
+        'topic.batchConsumer',
+        name,
+        { ...tuning, batchHandler },
+        { handlers: new Map([['', handler]]), options },
+      )
       return defined
     },
   }
+}
+
+const consumerNames = new WeakMap<Internals, Map<string, Set<string>>>()
+
+function consumerNamesOf(owner: Internals, topic: string): Set<string> {
+  const topics = consumerNames.get(owner) ?? new Map<string, Set<string>>()
+  const names = topics.get(topic) ?? new Set()
+  consumerNames.set(owner, topics.set(topic, names))
+  return names
 }
 
 function resolvePublishOptions(given: PublishOptions): PublishOptions {

@@ -154,4 +154,7 @@ end $holdfast$`,
   for each row
   when (new.is_provisional = 1 and current_setting('transaction_isolation') = 'read committed')
   execute function @schema@."holdfast_outbox_renumber"()`,
+
+  /** Null if the code is unknown, or the consumer was removed. See messaging/inbox/renamed-consumers.ts. */
+  `alter table @schema@."holdfast_consumer" add column if not exists code_hash text`,
 ]

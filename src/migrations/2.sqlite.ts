@@ -54,4 +54,5 @@ export default [
   `alter table "holdfast_inbox_session" add column position_at_ms integer`,
 
   `alter table "holdfast_outbox" add column is_provisional integer`,
+  `alter table "holdfast_consumer" add column code_hash text`,
 ]

@@ -30,7 +30,10 @@ export function commands(
   topic: string,
   key = 'key',
 ): CommandTopic<Record<string, StandardSchemaV1>> {
-  return { [INTERNALS]: { outbox, events: {}, toMessage: (_type, payload) => ({ topic, key, payload }) } }
+  return {
+    name: topic,
+    [INTERNALS]: { outbox, events: {}, toMessage: (_type, payload) => ({ topic, key, payload }) },
+  }
 }
 
 export function replies(replyTopic = 'answers'): ReplyTopic {

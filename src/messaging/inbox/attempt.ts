@@ -6,7 +6,6 @@ import type { Evidence } from '../../primitives/callback/blame.ts'
 import { PoolTurns } from '../../primitives/callback/pool-turns.ts'
 import { runApplicationCode, type Supervisor } from '../../primitives/callback/run-application-code.ts'
 import { underLease } from '../../primitives/callback/under-lease.ts'
-import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { untilVisible } from '../../store/transaction/citus-visibility.ts'
@@ -14,13 +13,16 @@ import { claim } from '../queue/claim.ts'
 import { IGNORED, type ResolvedConsumer } from './consumer-options.ts'
 import { deleteAttempts } from './crash-records.ts'
 import { markOvertaken } from './dead-letter-statements.ts'
+import { findRecordId, recordEvents } from './event-records.ts'
 import { type Fallback, runOrFallBack } from './fallback.ts'
-import { idempotencyRecordOf } from './handle.ts'
+import { idempotencyRecordOf, identityOf } from './handle.ts'
 import { type InFlightMessage, pendingRowsOf } from './in-flight.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
+
+type FreshMessage = InFlightMessage & { readonly recordId?: string }
 
 /** Runs the transactions in which a consumer calls its handler. */
 export class Attempts {
@@ -135,14 +137,14 @@ export class Attempts {
     // On SQLite, claim the messages before the handler runs. That acquires the write lock up front, so a
     // timeout while waiting for the lock is not blamed on the handler.
     if (singleWriter) await claim(tx, pending, source.lease)
-    const fresh =
+    const fresh: readonly FreshMessage[] =
       pending.length === works.length && pending.every((row) => row.hasRandomId)
         ? works
         : await this.#record(tx, source, works)
     await failpoint('inbox.handle.recorded')
     evidence.hasBegun = true
     if (fresh.length > 0) {
-      const received = fresh.map(({ message }) => receive(message, this.#options))
+      const received = fresh.map(({ message, recordId }) => receive(message, this.#options, recordId))
       const context = { signal: tx.signal, attempt: first.attempt }
       const result = await call([tx], () =>
         handler === undefined
@@ -169,22 +171,16 @@ export class Attempts {
     tx: BegunTransaction,
     { lease }: MessageSource,
     works: readonly InFlightMessage[],
-  ): Promise<readonly InFlightMessage[]> {
-    const [{ retried, message }] = works as [InFlightMessage]
-    if (retried !== undefined) return (await retried.claim(tx)) ? works : []
-    const { scope, phase } = idempotencyRecordOf(this.#options.group, message)
-    const ids = [...new Set(works.map((work) => work.message.id))]
-    const unseen = new Set(
-      (
-        await writeIdempotencyRecords(tx, {
-          scope,
-          phase,
-          ids,
-          lease,
-          retentionMs: this.#options.retentionMs,
-        })
-      ).first,
-    )
-    return works.filter((work) => unseen.delete(work.message.id))
+  ): Promise<readonly FreshMessage[]> {
+    const [first] = works as [InFlightMessage]
+    const { group, retentionMs } = this.#options
+    const consumer = { group, topic: first.message.topic }
+    if (first.retried !== undefined) {
+      if (!(await first.retried.claim(tx))) return []
+      return [{ ...first, recordId: await findRecordId(tx, consumer, identityOf(first.message)) }]
+    }
+    const events = works.map(({ message }) => identityOf(message))
+    const recordIds = await recordEvents(tx, { ...consumer, lease, retentionMs }, events)
+    return works.flatMap((work, i) => (recordIds[i] === undefined ? [] : { ...work, recordId: recordIds[i] }))
   }
 }

@@ -25,6 +25,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { consumerScope, inboxSource } from '../consumer-id.ts'
 import { isOfOtherStore } from '../queue/group-owner.ts'
 import { deleteGroup, type GroupName, lockTopic } from '../queue/log.ts'
+import { type ConsumerCode, checkIsNew } from './renamed-consumers.ts'
 
 export interface ConsumerName extends GroupName {
   readonly name: string
@@ -34,6 +35,8 @@ interface StoredName extends ConsumerName {
   /** For a name that a rename has added, the time since a process first started with it. Otherwise null. */
   readonly deployedAgoMs: unknown
   readonly renames: unknown
+  /** See renamed-consumers.ts. */
+  readonly codeHash: string | null
 }
 
 /** How long a consumer's former name keeps working after code with its new name has been deployed. */
@@ -59,6 +62,7 @@ export function readConsumerNames(store: Store, topics?: readonly string[]): Pro
       topic, name,
       group_name as "group",
       renames,
+      code_hash as "codeHash",
       ${store.dialect.nowMs} - deployed_at_ms as "deployedAgoMs"
     from ${store.table('consumer')} ${where}
     order by renames`)
@@ -67,11 +71,11 @@ export function readConsumerNames(store: Store, topics?: readonly string[]): Pro
 /**
  * Sets the `group` of each definition. A name that the store does not know becomes a new consumer.
  * @throws CONFIG_INVALID if a definition uses a former name that has expired, or that is listed together with
- *   a later name of the same consumer
+ *   a later name of the same consumer, or if a new name looks like an unannounced rename
  */
 export async function resolveGroups(
   store: Store,
-  consumers: readonly (Omit<ConsumerName, 'group'> & { group: string })[],
+  consumers: readonly (Omit<ConsumerName, 'group'> & { group: string; readonly code?: ConsumerCode })[],
   log: Log,
 ): Promise<void> {
   if (consumers.length === 0) return
@@ -83,8 +87,11 @@ export async function resolveGroups(
     const { topic, name } = consumer
     const ofTopic = known.filter((row) => row.topic === topic)
     const found = ofTopic.find((row) => row.name === name)
-    consumer.group =
-      found?.group ?? (await insertName(store, { topic, name, group: newGroup(name, ofTopic) }))
+    const codeHash = consumer.code?.hash ?? null
+    if (found === undefined) checkIsNew(consumer, ofTopic)
+    const group = found?.group ?? newGroup(name, ofTopic)
+    const isStored = found !== undefined && (codeHash === null || found.codeHash === codeHash)
+    consumer.group = isStored ? group : await storeName(store, { topic, name, group }, codeHash)
     if (found === undefined) continue
     const later = ofTopic.slice(ofTopic.indexOf(found) + 1).filter(({ group }) => group === found.group)
     if (later.length > 0) checkFormerName(found, later, consumers, log)
@@ -137,12 +144,16 @@ function newGroup(name: string, ofTopic: readonly ConsumerName[]): string {
   return name.slice(0, Math.max(20, name.length) - suffix.length).toWellFormed() + suffix
 }
 
-async function insertName(store: Store, { topic, name, group }: ConsumerName): Promise<string> {
+async function storeName(
+  store: Store,
+  { topic, name, group }: ConsumerName,
+  codeHash: string | null,
+): Promise<string> {
   const insert = sql`
-    insert into ${store.table('consumer')} as c (topic, name, group_name)
-    values (${topic}, ${name}, ${group})
+    insert into ${store.table('consumer')} as c (topic, name, group_name, code_hash)
+    values (${topic}, ${name}, ${group}, ${codeHash})
     on conflict (topic, name) do update
-    set renames = c.renames
+    set code_hash = excluded.code_hash
     returning group_name`
   const [row] = await store.transaction((tx) => tx.query<{ group_name: string }>(insert), {
     isolation: 'read-committed',
@@ -290,7 +301,7 @@ export function removeConsumer(
     for (const rows of [parked, dead, attempts, sessions, pause]) await tx.execute(sql`delete from ${rows}`)
     await tx.execute(sql`
       update ${store.table('consumer')}
-      set other_store_mark = null, rejected_at_ms = null
+      set other_store_mark = null, rejected_at_ms = null, code_hash = null
       where topic = ${consumer.topic}
         and group_name = ${consumer.group}`)
     if (deletesGroup) await deleteGroup(tx, consumer)

@@ -11,9 +11,9 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { RECORD_RETENTION_MS } from '../../primitives/idempotency/expiry.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
-import type { BegunTransaction } from '../../store/store.ts'
+import type { BegunTransaction, Transaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
-import type { Broker } from '../broker/broker.ts'
+import type { Broker, Message } from '../broker/broker.ts'
 import { escapePart } from '../consumer-id.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
@@ -137,6 +137,8 @@ export interface ConsumerDefinition extends v.InferOutput<typeof ConsumerOptions
   readonly maxPayloadBytes: number
   /** If true, the handler receives the payload as text, which need not be JSON. */
   readonly isRaw?: boolean | undefined
+  /** Runs in the transaction that stores a dead letter. */
+  readonly onDeadLetter?: ((tx: Transaction, group: string, message: Message) => Promise<void>) | undefined
   /**
    * Passes the message to another service before the handler's transaction begins, so that the call holds
    * neither a connection nor SQLite's write lock. The service must detect duplicates, and the function must

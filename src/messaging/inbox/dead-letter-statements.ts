@@ -1,4 +1,3 @@
-import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
 import { byIndex } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -7,7 +6,9 @@ import type { Message } from '../broker/broker.ts'
 import { inboxSource } from '../consumer-id.ts'
 import { matching } from '../dead-letters/dead-letters.ts'
 import { errorColumns, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
-import { idempotencyRecordOf } from './handle.ts'
+import type { ConsumerDefinition } from './consumer-options.ts'
+import { recordEvents } from './event-records.ts'
+import { identityOf } from './handle.ts'
 import type { InFlightMessage } from './in-flight.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 import type { ParkingPlace } from './parked-rows.ts'
@@ -26,7 +27,8 @@ export async function storeDeadLetter(
     partition,
     attempts,
     error,
-  }: {
+    onDeadLetter,
+  }: Pick<ConsumerDefinition, 'onDeadLetter'> & {
     readonly group: string
     readonly retentionMs: number
     readonly lease: LeaseRef
@@ -35,12 +37,11 @@ export async function storeDeadLetter(
     readonly error: unknown
   },
 ): Promise<boolean> {
-  const { kind } = await writeIdempotencyRecord(tx, {
-    ...idempotencyRecordOf(group, message),
-    lease,
-    retentionMs,
-  })
-  if (kind === 'repeated') return false
+  const [recordId] = await recordEvents(tx, { group, topic: message.topic, lease, retentionMs }, [
+    identityOf(message),
+  ])
+  if (recordId === undefined) return false
+  await onDeadLetter?.(tx, group, message)
   await putDeadLetter(tx, {
     source: inboxSource(group),
     message,

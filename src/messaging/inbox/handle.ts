@@ -1,8 +1,9 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { inboxSource } from '../consumer-id.ts'
+import { eventTypeOf } from '../event-type.ts'
+import { type EventIdentity, recordEvents } from './event-records.ts'
 import { type ReceivedMessage, type ReceiveOptions, receive } from './received-message.ts'
 
 /**
@@ -11,6 +12,10 @@ import { type ReceivedMessage, type ReceiveOptions, receive } from './received-m
  */
 export function idempotencyRecordOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
   return { scope: inboxSource(group), id: message.id, phase: message.topic }
+}
+
+export function identityOf(message: Message): EventIdentity {
+  return { id: message.id, type: eventTypeOf(message) }
 }
 
 /**
@@ -24,10 +29,13 @@ export async function handleMessage(
   options: ReceiveOptions & { readonly group: string; readonly retentionMs: number },
 ): Promise<0 | 1> {
   await failpoint('inbox.handle.begun')
-  const record = { ...idempotencyRecordOf(options.group, message), retentionMs: options.retentionMs }
-  if ((await writeIdempotencyRecord(tx, record)).kind === 'repeated') return 0
+  const { group, retentionMs } = options
+  const [recordId] = await recordEvents(tx, { group, topic: message.topic, retentionMs }, [
+    identityOf(message),
+  ])
+  if (recordId === undefined) return 0
   await failpoint('inbox.handle.recorded')
-  await work(receive(message, options))
+  await work(receive(message, options, recordId))
   await failpoint('inbox.handle.worked')
   return 1
 }

@@ -8,9 +8,12 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Broker, Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
+import { eventIdOf, PRODUCER_ID_HEADER } from '../broker/record.ts'
 import { inboxSource } from '../consumer-id.ts'
+import { eventTypeOf, HEAD_LENGTH } from '../event-type.ts'
 import type { InFlightMessage } from './in-flight.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
+import { storableName } from './received-message.ts'
 
 export interface ParkingPlace {
   /** The consumer group, in the form `inbox/<group>`. */
@@ -62,7 +65,13 @@ export async function insertParked(
   if (writes.length === 0) return
   const { store } = tx
   const nowMs = await readNowMs(tx)
-  const rows = writes.map(({ keyQueue, sequence, waitMs, work: { message, delivery, attempt, error } }) => [
+  const ownRowOf = await separateTypes(tx, { scope, topic, partition }, writes)
+  const separated = writes.map(({ work, ...write }) => ({
+    ...write,
+    ...work,
+    message: ownRowOf(work.message),
+  }))
+  const rows = separated.map(({ keyQueue, sequence, waitMs, message, delivery, attempt, error }) => [
     ...[scope, topic, partition, keyQueue, sequence, attempt],
     Math.min(nowMs, Number(delivery.pending?.appendedAtMs ?? nowMs)),
     nowMs + waitMs,
@@ -74,6 +83,38 @@ export async function insertParked(
     skipExisting: '(message_id, scope, topic)',
   })
   tx.beforeCommit(async () => insert, undefined)
+}
+
+/**
+ * The table has one row for each id. The returned function gives a message another id if its own belongs to an event of
+ * another type. It keeps the event's id in a header, like a message from a broker (broker/envelope.ts).
+ */
+async function separateTypes(
+  tx: Transaction,
+  place: ParkingPlace,
+  writes: readonly ParkedWrite[],
+): Promise<(message: Message) => Message> {
+  const ids = writes.flatMap(({ work }) => (work.delivery.pending?.hasRandomId ? [] : work.message.id))
+  const stored =
+    ids.length === 0
+      ? []
+      : await tx.query<{ id: string; payload: string; headers: string | null }>(sql`
+          select message_id as id, substr(payload, 1, ${sql.raw(String(HEAD_LENGTH))}) as payload, headers
+          from ${tx.store.table('inbox_parked')}
+          where ${matchesIds(tx, place, ids)}`)
+  const types = new Map(
+    stored.map(({ id, payload, headers }) => [
+      id,
+      eventTypeOf({ payload, headers: JSON.parse(headers ?? '{}') }),
+    ]),
+  )
+  return (message) => {
+    const type = eventTypeOf(message)
+    if (!types.has(message.id)) types.set(message.id, type)
+    if (type === undefined || (types.get(message.id) ?? type) === type) return message
+    const headers = { ...message.headers, [PRODUCER_ID_HEADER]: JSON.stringify(eventIdOf(message)) }
+    return { ...message, id: storableName(`${message.id}~${type}`), headers }
+  }
 }
 
 /**

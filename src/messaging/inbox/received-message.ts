@@ -8,6 +8,8 @@ import { contentOf, PRODUCER_ID_HEADER, rawRecordOf, toBytes } from '../broker/r
 /** A message as handlers receive it. The payload is parsed from JSON, unless the consumer has `isRaw`. */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
   readonly payload: Payload
+  /** The id of the message's idempotency record. It differs from `id` if another type has that id too (event-records.ts). */
+  readonly recordId: string
 }
 
 export interface ReceiveOptions {
@@ -16,16 +18,20 @@ export interface ReceiveOptions {
 }
 
 /** @throws MESSAGE_INVALID if the payload is too large or is not JSON */
-export function receive(message: Message, { maxPayloadBytes, isRaw }: ReceiveOptions): ReceivedMessage {
+export function receive(
+  message: Message,
+  { maxPayloadBytes, isRaw }: ReceiveOptions,
+  recordId = message.id,
+): ReceivedMessage {
   const invalid = (problem: string) =>
     new HoldfastError('MESSAGE_INVALID', { reason: `message of ${message.topic}: payload ${problem}` })
   if (typeof message.payload !== 'string') throw invalid(`must be JSON text, got ${typeof message.payload}`)
   const bytes = Buffer.byteLength(message.payload)
   if (bytes > maxPayloadBytes) throw invalid(`has ${bytes} bytes, but the limit is ${maxPayloadBytes}`)
-  if (isRaw) return message
+  if (isRaw) return { ...message, recordId }
   const payload = parseJsonWithBigints(message.payload)
   if (payload === undefined) throw invalid('is not valid JSON')
-  return { ...message, payload }
+  return { ...message, payload, recordId }
 }
 
 /**

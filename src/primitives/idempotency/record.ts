@@ -58,6 +58,8 @@ export async function writeIdempotencyRecord(
 export interface IdempotencyRecordsOptions extends Omit<IdempotencyRecordOptions, 'id'> {
   /** The ids of the idempotency records. The list must not contain duplicates. */
   readonly ids: readonly string[]
+  /** The `result` of each new record. Default: null. */
+  readonly results?: ReadonlyMap<string, string | null>
 }
 
 export interface RecordedIds {
@@ -115,7 +117,7 @@ export function storeRecordResult(
   tx.beforeCommit(Object.assign(update, { queuedBy: 'once' }), undefined)
 }
 
-const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms', 'retention_ms']
+const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms', 'retention_ms', 'result']
 
 /**
  * Inserts the idempotency records that are not recorded yet, and returns their ids. If a lease is given,
@@ -133,10 +135,10 @@ const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms', 'retention_m
  */
 async function insertIdempotencyRecords(
   tx: Transaction,
-  options: Omit<IdempotencyRecordOptions, 'id'>,
+  options: IdempotencyRecordsOptions,
   ids: readonly string[],
 ): Promise<string[]> {
-  const { scope, phase = '', lease, retentionMs = RECORD_RETENTION_MS } = options
+  const { scope, phase = '', lease, results, retentionMs = RECORD_RETENTION_MS } = options
   const { dialect } = tx.store
   const table = tx.store.table('idempotency_record')
   const [only = ''] = ids
@@ -146,14 +148,18 @@ async function insertIdempotencyRecords(
     many &&
       dialect.rowsAs(
         'wanted',
-        [{ name: 'id', type: 'text' }],
-        [...ids].sort().map((id) => [id]),
+        [
+          { name: 'id', type: 'text' },
+          { name: 'result', type: 'text' },
+        ],
+        [...ids].sort().map((id) => [id, results?.get(id) ?? null]),
       ),
   ].filter((source) => source instanceof Sql)
   const from = sources.length > 0 ? sql` from ${sql.join(sources)}` : sql``
   const id = many ? sql`wanted.id` : sql`${only}`
+  const result = many ? sql`wanted.result` : sql`${results?.get(only) ?? null}`
   const select = sql`
-    select ${scope}, ${id}, ${phase}, ${lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from}
+    select ${scope}, ${id}, ${phase}, ${lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}, ${result}${from}
     where 1 = 1`
   if (!many) {
     const changed = await tx.execute(

@@ -268,6 +268,7 @@ export type Schemas = Readonly<Record<string, StandardSchemaV1>>
 
 /** The part of an `hf.topic` object that a step needs. */
 export interface CommandTopic<Events extends Schemas> {
+  readonly name: string
   readonly [INTERNALS]: {
     readonly outbox: Outbox
     readonly events: Events

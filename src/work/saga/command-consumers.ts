@@ -67,15 +67,15 @@ export async function claimCommand(
   return command
 }
 
-/** Returns the `participant` options with which `consumer` has handled a command. There is usually one, or none. */
+/** Returns the `participant` options with which these groups have handled a command. */
 export async function participantsOf(
   tx: Transaction,
   call: StepCall,
-  consumer: ConsumerId,
+  groups: readonly string[],
 ): Promise<string[]> {
   const claims = await readClaims(tx, call)
   return claims
-    .filter((claim) => claim.consumer === consumerScope(consumer))
+    .filter((claim) => claim.isForward && groups.includes(parseConsumerScope(claim.consumer)?.group ?? ''))
     .map((claim) => claim.participant)
 }
 

@@ -25,12 +25,15 @@ export const MESSAGE_HEADERS = {
   epoch: 'holdfast-epoch',
   applied: 'holdfast-applied',
   replyTopic: 'holdfast-reply-topic',
+  commandTopic: 'holdfast-command-topic',
 } as const
 
 export interface MessageExtras {
   readonly replyTopic?: string | undefined
   /** In a compensation, true if the saga knows that the step has taken effect. See `StepCall`. */
   readonly applied?: boolean
+  /** In a compensation, the topic of its command. */
+  readonly commandTopic?: string
 }
 
 export function stepMessage(
@@ -38,24 +41,29 @@ export function stepMessage(
   { step, row }: PositionedCall,
   phase: AttemptPhase,
   message: OutboundMessage,
-  { replyTopic, applied }: MessageExtras,
+  { replyTopic, applied, commandTopic = message.topic }: MessageExtras,
 ): OutboundMessage {
   const caller = row?.caller ?? run.identity
   return {
     ...message,
-    id: shortened(`${caller}/${step}:${phase}`),
+    id: stepMessageId(caller, step, phase),
     headers: {
       ...(activeTrace() ?? decodeTrace(run.row.trace)),
       ...message.headers,
       ...(run.row.context !== null && { [CONTEXT_HEADER]: run.row.context }),
       ...(replyTopic !== undefined && { [MESSAGE_HEADERS.replyTopic]: replyTopic }),
       ...(applied && { [MESSAGE_HEADERS.applied]: 'true' }),
+      ...(commandTopic !== message.topic && { [MESSAGE_HEADERS.commandTopic]: commandTopic }),
       [MESSAGE_HEADERS.saga]: caller,
       [MESSAGE_HEADERS.step]: step,
       [MESSAGE_HEADERS.phase]: phase,
       [MESSAGE_HEADERS.epoch]: `${run.env.guard.epoch}`,
     },
   }
+}
+
+export function stepMessageId(caller: string, step: string, phase: AttemptPhase): string {
+  return shortened(`${caller}/${step}:${phase}`)
 }
 
 /** Returns the message key of the replies to a saga. */

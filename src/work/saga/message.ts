@@ -121,7 +121,7 @@ async function publishAndWait(
 function registerCompensation(
   { run }: BranchPosition,
   call: PositionedCall,
-  { reversal, reply }: MessageCall,
+  { command, reversal, reply }: MessageCall,
 ): void {
   run.replay.reversals.set(call.position, {
     policy: CALL_DEFAULTS.compensateRetry,
@@ -133,7 +133,10 @@ function registerCompensation(
       reversal &&
       (async (_context, _result, { outcome }) => {
         const applied = reply !== undefined && outcome === 'done'
-        const { publish } = await prepare(run, call, 'compensate', reversal, { applied })
+        const { publish } = await prepare(run, call, 'compensate', reversal, {
+          applied,
+          commandTopic: command.topic.name,
+        })
         run.addStatement(publish)
         return undefined
       }),

@@ -167,7 +167,13 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(seen).toEqual([...Array(21).keys()])
     const [later] = await store.query('select due_at_ms - published_at_ms as ms from holdfast_outbox_later')
     expect(Number(later?.ms)).toBeCloseTo(315_576_000_000, -4)
-    expect(await peer.commit('handle(db, Event("t", "e", 1, "m0"), str, consumer="kitchen")')).toBe(false)
+    const handle = (type: string) =>
+      peer.commit(`handle(db, Event("t", "${type}", 1, "m0"), str, consumer="kitchen")`)
+    expect([await handle('counted'), await handle('other'), await handle('other')]).toEqual([
+      false,
+      true,
+      false,
+    ])
 
     const [sent] = await store.query('select payload from holdfast_queue_message where log_offset = 1')
     expect(await peer.run('Event.from_payload(payload, topic="t", id="m")', sent)).toMatchObject({

@@ -55,6 +55,8 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     text.replaceAll(/(?<=schema = ')[^']+/g, (name) =>
       Buffer.from(name).toString('utf8', 0, 63).replace('\ufffd', ''),
     ),
+  "Say that a consumer with another's code is new": (text) =>
+    text.replaceAll('consumer(region, handlers)', "consumer(region, handlers, { from: 'earliest' })"),
 }
 
 /** Applies every edit to a page, a program or a command. */

@@ -18,11 +18,12 @@ from ._tracing import continue_trace, trace_in
 from .errors import InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
+_TYPE_MARK = "type:"
 
 
 @dataclass(frozen=True)
 class Event:
-    """A published event. `topic` and `id` identify it.
+    """A published event. `topic`, `type` and `id` identify it.
 
     `key` only determines the order, and many events can share it.
     """
@@ -35,13 +36,15 @@ class Event:
     headers: Mapping[str, str] = field(default_factory=dict)
     consumer: str | None = field(default=None, kw_only=True, compare=False)
     """The name of the service or consumer that is handling the event."""
+    record_id: str | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """Differs from `id` if the consumer has already handled an event of another type with that id."""
 
     @property
     def idempotency_key(self) -> str:
         """A UUID for a call to another system. All deliveries of this event to this consumer share it."""
         if self.consumer is None:
             raise invalid("idempotency_key", "the event has no consumer; use it in a handler")
-        return key_of("\0".join([self.consumer, self.topic, self.id]))
+        return key_of("\0".join([self.consumer, self.topic, self.record_id or self.id]))
 
     @classmethod
     def from_payload(
@@ -108,29 +111,41 @@ async def handle_once(
     """Like `handle`, without a span. A `Service` opens the span itself, so that it includes the commit."""
     check("handle", is_name("id", event.id, 400), is_name("topic", event.topic, 160))
     check("handle", is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS))
-    record = (consumer_scope(consumer), event.id, event.topic)
+    scope, type_mark = consumer_scope(consumer), f"{_TYPE_MARK}{event.type}"
     table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
-    mark = None if db.is_postgres else UNFINISHED
-    await begin_write(db, "handle", schema)
-    async with db.savepoint():
+    first_mark = type_mark if db.is_postgres else UNFINISHED
+
+    async def insert(record_id: str) -> str | None:
+        """Returns None if the record is new, and otherwise its result."""
         # A concurrent duplicate blocks on the primary key until this transaction ends.
-        is_new = await db.run(
+        if await db.run(
             f"insert into {table} (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
             f" values (?, ?, ?, 0, ?, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
-            *(*record, mark, retention_ms),
-        )
-        if is_new:
+            *(scope, record_id, event.topic, first_mark, retention_ms),
+        ):
+            return None
+        rows = await db.run(f"select result from {table} {where}", scope, record_id, event.topic)
+        return str(rows[0][0] or "") if rows else ""
+
+    await begin_write(db, "handle", schema)
+    async with db.savepoint():
+        record_id = event.id
+        stored = await insert(record_id)
+        if stored is not None and stored.startswith(_TYPE_MARK) and stored != type_mark:
+            record_id = key_of(f"{event.id}\0{event.type}")  # as in event-records.ts
+            stored = await insert(record_id)
+        if stored == UNFINISHED:
+            raise unfinished("the handler of this event")
+        if stored is None:
             # Pass a copy, so that a retry after a rollback does not see changes that `work` made to the
             # event.
-            fresh = replace(event, data=deepcopy(event.data), headers=dict(event.headers), consumer=consumer)
-            await db.run_work(lambda: work(fresh))
-            if mark is not None:
-                await db.run(f"update {table} set result = null {where}", *record)
-        elif mark is not None and await db.run(
-            f"select 1 from {table} {where} and result = ?", *record, mark
-        ):
-            raise unfinished("the handler of this event")
-    return bool(is_new)
+            copied = replace(event, data=deepcopy(event.data), headers=dict(event.headers))
+            await db.run_work(lambda: work(replace(copied, consumer=consumer, record_id=record_id)))
+            if first_mark == UNFINISHED:
+                await db.run(
+                    f"update {table} set result = ? {where}", type_mark, scope, record_id, event.topic
+                )
+    return stored is None
 
 
 async def prune_handled(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> int:

@@ -1,4 +1,5 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
+import { eventTypeOf } from '../../event-type.ts'
 import type { Message } from '../broker.ts'
 import { fromWire, ID_HEADER, type Reader } from '../envelope.ts'
 import { encodeName } from '../names.ts'
@@ -57,10 +58,11 @@ export function fromNats(
 
 /**
  * Returns the value for `Nats-Msg-Id`, by which the server drops duplicates within
- * `deduplicationRetentionMs`.
+ * `deduplicationRetentionMs`. It includes the type, because events of different types may share an id.
  */
 export function deduplicationId(message: Message): string {
-  return encodeName(message.id, 200, '.:/')
+  const type = eventTypeOf(message)
+  return encodeName(type === undefined ? message.id : `${message.id} ${type}`, 200, '.:/')
 }
 
 function readOverflow(header: RawHeader): RawHeader[] {
