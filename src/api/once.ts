@@ -15,6 +15,7 @@ import {
   storedName,
 } from '../core/validation/option-schemas.ts'
 import { isInSupervisedCallback } from '../primitives/callback/run-application-code.ts'
+import { currentCause, setCause } from '../primitives/idempotency/cause.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/expiry.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import {
@@ -222,12 +223,14 @@ export async function runOnce<T>(
   const { idempotencyKey: key, input } = request
   const scope = storedScope(request)
   const hash = hashOf(input)
+  const cause = currentCause()
   const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await transaction(async (tx, work) => {
     if (chosenBy === 'client' && (await isRunning(tx, key, scope)))
       throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
     const recorded = await writeIdempotencyRecord(tx, record)
     if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
+    if (cause !== undefined) setCause(tx, () => [cause, record.scope, scope, key])
     const result = await callApplication([tx], work)
     const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
     storeRecordResult(tx, record, stored)

@@ -35,6 +35,7 @@ import { WAIT_MAX_MS, WORK_ID_LENGTH_MAX } from '../work/rows/rows.ts'
 import { standardSchema } from '../work/rows/value.ts'
 import { removeSchedule, SCHEDULE_ID_LENGTH_MAX, setSchedule } from '../work/schedules/set-schedule.ts'
 import { isCron } from '../work/schedules/ticks.ts'
+import { freshResult, startForRun } from '../work/start/fresh-results.ts'
 import { workHandle } from '../work/start/handle.ts'
 import type { Started } from '../work/start/insert-starts.ts'
 import {
@@ -157,10 +158,13 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
       Tx,
       Signals
     >
-  const startedHandle = (started: Started) => ({ ...handleOf(started.id, started), isNew: started.isNew })
-  async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject) {
+  function startedHandle(started: Started) {
+    const handle = handleOf(started.id, started)
+    return { ...handle, isNew: started.isNew, result: freshResult(store, definition, started, handle.result) }
+  }
+  async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject): Promise<Started> {
     checkAlone(call, store, hf)
-    return startedHandle(await startAlone(store, definition, input, resolveStart(call, start)))
+    return startAlone(store, definition, input, resolveStart(call, start))
   }
   const inTransaction = <T>(
     call: string,
@@ -173,7 +177,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
     [WORK]: { owner, definition },
     name,
     start(tx, input, start) {
-      if (isHoldfast(tx)) return startOn(tx, input, start)
+      if (isHoldfast(tx)) return startOn(tx, input, start).then(startedHandle)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
         const row = yield* wait(prepareStart(store, definition, input, resolveStart(subject, start)))
         return startedHandle(yield* startSteps(open, row))
@@ -183,15 +187,19 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
       async function startAll(hf: HasStore) {
         checkAlone(subject, store, hf)
         const rows = await runSteps(prepareItems(items))
-        return (await startTogether(store, definition, rows)).map(startedHandle)
+        return (await startTogether(store, rows)).map(startedHandle)
       }
       if (isHoldfast(tx)) return startAll(tx)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
         return (yield* startManySteps(open, yield* prepareItems(items))).map(startedHandle)
       })
     },
-    run: async (input, start) =>
-      (await startOn({ [INTERNALS]: owner }, input, start, `run of ${kind} "${name}"`)).result(),
+    async run(input, start) {
+      const started = await startForRun(store, definition, () =>
+        startOn({ [INTERNALS]: owner }, input, start, `run of ${kind} "${name}"`),
+      )
+      return handleOf(started.id, started).result()
+    },
     schedule(tx, input, given) {
       const call = `schedule of ${kind} "${name}"`
       return inTransaction(

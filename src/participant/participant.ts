@@ -29,6 +29,7 @@ import { failpoint } from '../core/diagnostics/failpoint.ts'
 import type { Log } from '../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { decodeResult } from '../core/validation/codec.ts'
+import { setCause } from '../primitives/idempotency/cause.ts'
 import type { BegunTransaction, Store, Transaction, TransactionOptions } from '../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
@@ -157,6 +158,7 @@ export function createParticipant(
         log?.warn(NO_RECORD, { saga: call.saga, step: call.step, barrier: name })
       return { kind: 'nothing', result: undefined }
     }
+    setCause(tx, () => [scope, call.saga, call.step, call.phase])
     try {
       const result: unknown = await work(stepContextOf(tx, call, verdict.forward))
       await failpoint('participant.worked')

@@ -97,7 +97,10 @@ export interface Store extends AsyncDisposable {
     applicationName?: string
     /** True if the default isolation level is above read committed. */
     hasOneSnapshot?: boolean
-    /** The role of the store's sessions on PostgreSQL, if they can write fences. */
+    storeId?: string | undefined
+    /** The role of the store's sessions on PostgreSQL. */
+    role?: string | undefined
+    /** That role, if it can write fences. */
     fencingRole?: string | undefined
   }
   /** Carries the application's async context with messages and work items. */

@@ -3,7 +3,7 @@ import { sql } from '../../store/sql/sql.ts'
 import { decide, failingCalls, SKIPPED } from '../../work/operator/operator-actions.ts'
 import { type JournalTree, readTrees } from '../../work/replay/restart/journal-tree.ts'
 import type { FailedAttempt } from '../../work/rows/failed-attempts.ts'
-import { callerOf, JOB_CALL, parseIdentity, STAGE } from '../../work/rows/rows.ts'
+import { callerOf, JOB_CALL, parseIdentity, RECEIPT_PATH, STAGE } from '../../work/rows/rows.ts'
 import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../work/rows/signals.ts'
 import { isForward } from '../../work/rows/states.ts'
 import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
@@ -206,6 +206,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
     from ${store.table('work_call')}
     where incarnation = ${incarnation}
       and kind <> 'seeds'
+      and position not like ${`${RECEIPT_PATH}%`}
     order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc
     limit ${limitOf(reader, CALLS_MAX) + 1}`)
 }

@@ -24,6 +24,8 @@ export interface OutboundMessage {
   readonly headers?: Readonly<Record<string, string>> | undefined
   /** Consumers drop duplicates by this id. Default: a random UUID. */
   readonly id?: string | undefined
+  /** True if no other commit can contain a message with this `id`, just as with a random one. */
+  readonly isIdUnique?: boolean
   /**
    * Delays delivery by this time or until this instant, on the store's clock. Later messages of the key can overtake a delayed
    * message. Default 0.
@@ -46,7 +48,7 @@ export class EncodedPayload {
 export interface OutboxRow {
   readonly partition: number
   readonly id: string
-  /** False if the caller has chosen the id. */
+  /** False if a duplicate with the same id can be published. */
   readonly hasRandomId: boolean
   readonly topic: string
   readonly key: string | null
@@ -71,7 +73,7 @@ export function prepareMessage(options: OutboxOptions, message: OutboundMessage)
   return {
     partition: partitionOf(key ?? id, OUTBOX_PARTITIONS),
     id,
-    hasRandomId: message.id === undefined,
+    hasRandomId: message.id === undefined || message.isIdUnique === true,
     topic,
     key,
     payload:

@@ -9,6 +9,7 @@ import { JoinedScope } from '../../store/transaction/joined-scope.ts'
 import { Scope } from '../../store/transaction/scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { expectAtRelays, wakeRelays } from '../local-relays.ts'
+import { withCausedId } from './caused-id.ts'
 import { createRow } from './create-row.ts'
 import { type OutboundMessage, type OutboxOptions, type OutboxRow, prepareMessage } from './message.ts'
 import { insertLater, insertMessages, insertOne } from './publish-statements.ts'
@@ -70,7 +71,7 @@ export class Outbox {
 
   /** Implements `publish` as a generator, so that it can also run in a synchronous SQLite transaction. */
   *publishSteps(tx: Transaction, message: OutboundMessage): Steps<Published> {
-    const row = createRow(this.#options, withContext(this.store, message))
+    const row = createRow(this.#options, yield* withCausedId(tx, withContext(this.store, message)))
     if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
     else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
       yield tx.runWrites([insertOne(tx.store, this.name, row)])

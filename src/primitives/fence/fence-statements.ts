@@ -7,7 +7,8 @@
  */
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement } from '../../store/engine/engine.ts'
-import { compileSql, literal, type Sql, sql } from '../../store/sql/sql.ts'
+import { asText, hexOf, ownRoleBlock } from '../../store/engine/own-role-block.ts'
+import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Expiry } from '../worker/expiry.ts'
 import type { FenceOptions } from './fence.ts'
@@ -53,33 +54,22 @@ export function recordStatement(store: Store, given: EngineToken, isAlone: boole
  * error, and adapt to a callback that has switched roles or made its transaction read-only.
  */
 export function checkStatement(store: Store, given: EngineToken, isLate: boolean): Statement {
-  const role = asText(store.schemaCheck.fencingRole as string)
   const isExempt = isLate ? "current_setting('transaction_isolation') <> 'read committed'" : 'false'
-  const block = `
-    declare
-      own_role text := current_setting('role');
-      has_switched boolean := current_user <> ${role};
-      newer bigint;
-    begin
-      if current_setting('transaction_read_only') = 'on' or ${isExempt} then return; end if;
-      if has_switched then perform set_config('role', ${role}, true); end if;
-      select case
-          when engine <> ${asText(given.engine)} then null
-          when token > ${given.token} then token
-          when token = ${given.token} and holder <> ${asText(given.holder)} then token
-        end
-      into newer
-      from ${compileSql(store.table('fence'), store.dialect).text}
-      where resource = ${asText(given.resource)}
-      for share;
-      if newer is not null then
-        raise 'stale fence ${hexOf(given.holder)} %', newer using errcode = '${STALE_SQL_STATE}';
-      end if;
-      if has_switched then perform set_config('role', own_role, true); end if;
-    end`
-  // A text with a semicolon cannot share the round trip of COMMIT, so they are escaped.
-  const quoted = `E${literal(block.replace(/\n\s+/g, ' ')).replace(/^E/, '')}`.replaceAll(';', '\\073')
-  return { text: `do ${quoted}`, values: [], prepare: false }
+  const body = `
+    select case
+        when engine <> ${asText(given.engine)} then null
+        when token > ${given.token} then token
+        when token = ${given.token} and holder <> ${asText(given.holder)} then token
+      end
+    into newer
+    from ${compileSql(store.table('fence'), store.dialect).text}
+    where resource = ${asText(given.resource)}
+      and not (${isExempt})
+    for share;
+    if newer is not null then
+      raise 'stale fence ${hexOf(given.holder)} %', newer using errcode = '${STALE_SQL_STATE}';
+    end if;`
+  return ownRoleBlock(store.schemaCheck.fencingRole as string, 'newer bigint;', body)
 }
 
 /** Returns the newer token if `error` is the failure of this holder's `checkStatement`. */
@@ -88,13 +78,4 @@ export function readStaleError(error: unknown, { holder }: EngineToken): bigint 
     return undefined
   const found = new RegExp(`stale fence ${hexOf(holder)} (\\d+)`).exec(String(Object(error.cause).message))
   return found?.[1] === undefined ? undefined : BigInt(found[1])
-}
-
-/** A DO block has no parameters. Hexadecimal digits need no escaping, neither for PostgreSQL nor for a library. */
-function asText(value: string): string {
-  return `convert_from(decode('${hexOf(value)}', 'hex'), 'UTF8')`
-}
-
-function hexOf(value: string): string {
-  return Buffer.from(value).toString('hex')
 }

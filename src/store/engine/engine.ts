@@ -120,6 +120,8 @@ export interface Statement {
   readonly prepare: boolean
   /** The name of the public function that queued this write, for error messages. */
   readonly call?: string | undefined
+  /** Gets the result of a queued write, but only if it is the last one before COMMIT. */
+  onResult?(result: Pick<StatementResult, 'rows'>): void
 }
 
 export interface StatementResult {

@@ -10,7 +10,7 @@ import {
   refusesWrites,
 } from '../engine/server-refusal.ts'
 import { BY_INDEX, NO_JIT, PLAN_BY_INDEX, REPLAN, setLocally } from '../sql/planner.ts'
-import type { PreparedEnd } from '../store.ts'
+import type { PreparedEnd, Row } from '../store.ts'
 import { awaitReply } from '../transaction/await-reply.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'
@@ -199,11 +199,12 @@ export class PostgresSession extends PostgresStatements implements Session {
     })
     if (together === undefined) {
       for (const write of writes)
-        await this.run(write).catch((error) => this.#rollBackAndThrow(nameCall(error, write)))
+        await this.run(write).then(write.onResult, (error) => this.#rollBackAndThrow(nameCall(error, write)))
       return this.commit()
     }
     try {
-      await together.catch((error) => rejectIfAlive(this.#client, error))
+      const { rows } = await together.catch((error) => rejectIfAlive(this.#client, error))
+      writes.at(-1)?.onResult?.({ rows: rows as Row[] })
     } catch (error) {
       const failure = nameCall(this.translate(error, 'commit'), running)
       // A session that cannot roll back has not survived, so its error was no rejection after all.

@@ -7,7 +7,7 @@ export interface Guard<Tx> {
   /** Runs before the transaction's callback. */
   begin(tx: Tx, session: Session): Promise<void>
   /** Runs after the callback. Throws, or returns a statement to send with COMMIT, which fails to prevent it. */
-  check(tx: Tx): Promise<Statement | undefined>
+  check(tx: Tx): Promise<Statement | Statement[] | undefined>
   /** Translates the failure of that statement, and returns other errors unchanged. */
   explain(error: unknown): unknown
   committed(): void

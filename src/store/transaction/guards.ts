@@ -14,7 +14,7 @@ export interface GuardSource {
   readonly name: string
   /** True once it guards no new transactions. */
   readonly hasEnded: boolean
-  guard(store: Store): Guard<OwnScope>
+  guard(store: Store, mode: TransactionOptions): Guard<OwnScope> | undefined
   guardLibrary(): LibraryGuard | undefined
 }
 
@@ -33,7 +33,8 @@ export function guardSources(): GuardSource[] | undefined {
 /** Returns the guards of a transaction that the caller is about to open. */
 export function guardsOf(store: Store, mode: TransactionOptions): Guard<OwnScope>[] | undefined {
   const isGuarded = (mode.application || mode.isOfCaller) && !mode.readOnly
-  return isGuarded ? guardSources()?.map((source) => source.guard(store)) : undefined
+  const guards = isGuarded ? guardSources()?.flatMap((source) => source.guard(store, mode) ?? []) : undefined
+  return guards?.length ? guards : undefined
 }
 
 export async function prepareGuards(guards: readonly Guard<OwnScope>[], { library }: Engine): Promise<void> {
@@ -43,10 +44,7 @@ export async function prepareGuards(guards: readonly Guard<OwnScope>[], { librar
 /** Returns the statements that must follow all writes of `tx`. */
 export async function checkGuards(tx: OwnScope): Promise<Statement[]> {
   const checks: Statement[] = []
-  for (const guard of tx.guards ?? []) {
-    const check = await guard.check(tx)
-    if (check !== undefined) checks.push(check)
-  }
+  for (const guard of tx.guards ?? []) checks.push(...[(await guard.check(tx)) ?? []].flat())
   return checks
 }
 

@@ -24,6 +24,8 @@ export class OwnScope extends Scope implements ClientOwner {
   atEnd: (() => Promise<void>)[] | undefined
   /** Set on the outermost scope. */
   guards: Guard<OwnScope>[] | undefined
+  /** Set on the outermost scope, before `atEnd` runs. */
+  hasCommitted = false
   isolation: Isolation | undefined
   readonly #session: Session
   readonly #deadline: Deadline

@@ -137,6 +137,7 @@ function preparedWork<T>({
     try {
       const ended = lastRows ? await awaitReply(END_WAIT_MS, endPrepared(how)) : 'done'
       session.release(false)
+      scope.hasCommitted = how === 'commit'
       return ended
     } catch (error) {
       // If the callback ran SET LOCAL ROLE, only that role may end the prepared transaction. Leave that to
@@ -157,7 +158,9 @@ function preparedWork<T>({
       const ended = await end('commit')
       // If the prepared transaction no longer exists, another process might have rolled it back. In that
       // case, run the hooks only if the coordinator decided to commit.
-      if (ended === 'done' || decided) await runHooks(scope, result)
+      if (ended !== 'done' && !decided) return ended
+      for (const guard of scope.guards ?? []) guard.committed()
+      await runHooks(scope, result)
       return ended
     },
     rollback: () => end('rollback'),

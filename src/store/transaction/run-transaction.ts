@@ -172,6 +172,7 @@ async function runOnce<T>(
   }
   writeLock.end(true)
   const { scope, result } = ended
+  scope.hasCommitted = true
   if (scope.guards !== undefined) for (const guard of scope.guards) guard.committed()
   if (scope.atEnd?.length) await scope.runAtEnd()
   if (scope.hooks.length > 0) await runHooks(scope, result)

@@ -67,7 +67,8 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     tx,
     sql`
       select
-        version, readable_from,
+        version, readable_from, store_id,
+        ${onPostgres('current_user::text')} as own_role,
         ${onPostgres(HAS_CITUS)} as has_citus,
         ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
         ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies,
@@ -82,6 +83,8 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
   tx.store.schemaCheck.applicationName = String(row?.application_name ?? '')
   tx.store.schemaCheck.hasOneSnapshot = /^(repeatable|serializable)/.test(String(row?.isolation))
   tx.store.schemaCheck.fencingRole = (row?.fencing_role ?? undefined) as string | undefined
+  tx.store.schemaCheck.role = (row?.own_role ?? undefined) as string | undefined
+  tx.store.schemaCheck.storeId = row?.store_id as string | undefined
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   if (row === undefined && (yield* hidesRows(tx))) return { found, needed, state, isHidden: true }

@@ -165,7 +165,7 @@ export abstract class Scope implements TransactionBase {
       try {
         await this.#start(
           () => this.#statements.run(write),
-          () => undefined,
+          (result) => write.onResult?.(result),
         )
       } catch (error) {
         throw nameCall(error, write)

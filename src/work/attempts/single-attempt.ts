@@ -10,9 +10,13 @@ import { forwardOf, idempotencyKey } from '../../participant/step.ts'
 import { runningAttempt } from '../../primitives/callback/running-attempt.ts'
 import { underLease } from '../../primitives/callback/under-lease.ts'
 import type { HeldLease } from '../../primitives/lease/held-lease.ts'
-import type { Store } from '../../store/store.ts'
+import type { Store, TransactionOptions } from '../../store/store.ts'
+import type { Guard } from '../../store/transaction/guard.ts'
+import { type GuardSource, runGuarded } from '../../store/transaction/guards.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Attempt } from './late-attempts.ts'
 import { isNotApplied } from './retry-policy.ts'
+import { type ReceivingRun, receiptGuard } from './write-receipts.ts'
 
 export interface AttemptContext {
   /** The saga's id. */
@@ -56,7 +60,9 @@ export function laterContext<Input>(context: AttemptContext, input: Input, resul
  * The state of one attempt, which all code inside the attempt finds through the async context. It lets Holdfast reject
  * calls that are not allowed there, and records what `judgeReturn` needs.
  */
-export class RunningStep {
+export class RunningStep implements GuardSource {
+  /** Sorts last, because only the last guard of a transaction gets the result of its statement. */
+  readonly name = '\uffff'
   /** The run of the job or saga to which the attempt belongs. */
   readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
@@ -82,6 +88,8 @@ export class RunningStep {
    */
   returned: { readonly value: unknown } | undefined
   state: 'running' | 'succeeded' | 'failed' = 'running'
+  /** True once the function has returned or thrown. A late attempt has `failed`, but has not ended. */
+  hasEnded = false
   readonly #subject: AttemptSubject
   readonly #controller: AbortController
 
@@ -105,6 +113,12 @@ export class RunningStep {
     if (isOutage) this.outages = (this.outages ?? new Map()).set(transaction, error)
     else this.outages?.delete(transaction)
   }
+
+  guard(store: Store, mode: TransactionOptions): Guard<OwnScope> | undefined {
+    return receiptGuard(this.run, store, mode)
+  }
+
+  guardLibrary(): undefined {}
 
   isOwnStore(store: Store): boolean {
     return store === this.run.env.store
@@ -140,7 +154,7 @@ interface AttemptLimits {
   readonly timeoutMs: number
   /** How long to wait for the attempt to end after its signal has aborted. */
   readonly abandonTimeoutMs: number
-  readonly run: {
+  readonly run: ReceivingRun & {
     /** Provides the async context of the attempt. */
     inContext<T>(run: () => Promise<T>): Promise<T>
     describe(phase: AttemptPhase, step: string): string
@@ -296,10 +310,17 @@ export class SingleAttempt<T> {
         running.state = 'failed'
         reject(error)
       }
-      trackWorkerCode(() => runningStep.run(running, work, this)).then((value) => {
-        running.state = 'succeeded'
-        resolve(value)
-      }, fail)
+      trackWorkerCode(() => runGuarded(running, () => runningStep.run(running, work, this))).then(
+        (value) => {
+          running.state = 'succeeded'
+          running.hasEnded = true
+          resolve(value)
+        },
+        (error: unknown) => {
+          running.hasEnded = true
+          fail(error)
+        },
+      )
       this.#stopWaiting = () => fail(new AbortedError(this.signal.reason, true))
       if (this.#state === 'abandoned') this.#stopWaiting()
     })

@@ -24,6 +24,7 @@ import { decodeResult } from '../../core/validation/codec.ts'
 import { durationMs, type EntriesOf, resolveOptions } from '../../core/validation/option-schemas.ts'
 import { blame, type Evidence } from '../../primitives/callback/blame.ts'
 import { runApplicationCode } from '../../primitives/callback/run-application-code.ts'
+import { setCause } from '../../primitives/idempotency/cause.ts'
 import { applicationTx, refuseNesting } from '../../store/orm/application-tx.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import { silentStoreOf } from '../../store/transaction/unanswered.ts'
@@ -212,6 +213,7 @@ class JobTransactions {
         options: { ...options, ...supervisor.limits, signal },
       }
       return commitWithRow(run, recorded, async (tx) => {
+        setCause(tx, () => [this.#attempt.idempotencyKey, name])
         const value = await supervisor.call([tx], () => work(applicationTx(tx)))
         // If another attempt has committed this name meanwhile, this is a duplicate even if the store has lost that
         // commit. Otherwise this row would pass for the lost one, whose result the other attempt still uses.

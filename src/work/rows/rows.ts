@@ -86,6 +86,9 @@ export const JOB_CALL = { position: '0', kind: 'step', step: 'run' } as const
 /** The prefix of the position of each transaction that a job's `onFailure` commits. */
 export const ON_FAILURE_PATH = '#compensate/'
 
+/** The prefix of the position of each receipt, whose kind is `job-transaction`. See attempts/write-receipts.ts. */
+export const RECEIPT_PATH = '#receipt/'
+
 /** The prefix of the position of each row of the kind `given-up`. The name of the skipped call follows. */
 export const GIVEN_UP_PATH = '#given-up/'
 
@@ -310,7 +313,7 @@ export function incarnationOfChild(parentIncarnation: number, id: string): numbe
   return createHash('sha256').update(workIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
-/** Like `incarnationOfChild`, for an item that SQL or Python has requested. Each request has a random id. */
+/** Like `incarnationOfChild`, for an item that SQL or Python has requested, or that has a cause. `requestId` is unique. */
 export function incarnationOfRequest(requestId: string): number {
   return createHash('sha256').update(requestId).digest().readUIntBE(0, 6)
 }

@@ -4,6 +4,7 @@ import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { StepCall } from '../../participant/step.ts'
 import type { Supervisor } from '../../primitives/callback/run-application-code.ts'
+import { setCause } from '../../primitives/idempotency/cause.ts'
 import { applicationTx } from '../../store/orm/application-tx.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
@@ -151,7 +152,10 @@ async function withRow(
   const row = await commitWithRow(
     run,
     { position, stage, mayExist: context.attempt > 1, options },
-    async (tx) => rowOf(await supervisor.call([tx], () => work(tx, context))),
+    async (tx) => {
+      setCause(tx, () => context.idempotencyKey)
+      return rowOf(await supervisor.call([tx], () => work(tx, context)))
+    },
   )
   return new RecordedByAttempt(row)
 }

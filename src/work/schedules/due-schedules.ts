@@ -8,13 +8,14 @@
  */
 import type { Log } from '../../core/diagnostics/log.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
+import { storeIdOf } from '../../primitives/idempotency/cause.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { columns } from '../rows/columns.ts'
-import { type InputCheck, type NewItem, TICK_PRIORITY } from '../rows/rows.ts'
+import { type InputCheck, incarnationOfRequest, type NewItem, TICK_PRIORITY } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
 import { newItem, prepareStart } from '../start/start.ts'
@@ -119,12 +120,12 @@ async function advanceAll(
   }
   // A run's id contains its tick. If the id is taken, that tick has already run before the clock was set
   // back, so the insert skips it.
-  await runSteps(
-    insertUnlessTaken(
-      tx,
-      advances.flatMap(({ start }) => start ?? []),
-    ),
+  const storeId = await runSteps(storeIdOf(tx))
+  // If a failover loses the start, the tick runs again, and must keep its idempotency keys.
+  const runs = advances.flatMap(({ start }) =>
+    start ? { ...start, incarnation: incarnationOfRequest(`${storeId} ${start.id}`) } : [],
   )
+  await runSteps(insertUnlessTaken(tx, runs))
   await writeAdvances(tx, advances)
   wakeAfter(tx, () => wakeRunner(store, definition.name))
   return advances.length

@@ -1,13 +1,16 @@
 import * as v from 'valibot'
 import { parseError } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { hashToUuid } from '../../core/text/uuid.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { abortSignal, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
+import { seedsIn } from '../../primitives/idempotency/cause.ts'
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
 import { reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition, SignalSchemas } from '../definition/definition.ts'
 import type { SagaHandle, SignalArguments } from '../definition/handles.ts'
@@ -126,7 +129,9 @@ export function workHandle<Output>(
         }
         return async (tx) => {
           await checkSignal('saga.signal', of?.signals, name, payload)
-          return insertIfReceivable(tx, signal)
+          const seeds = signalId === undefined ? await runSteps(seedsIn(tx)) : undefined
+          if (!seeds?.mayRepeat) return insertIfReceivable(tx, signal)
+          return insertIfReceivable(tx, { ...signal, id: hashToUuid(seeds.next(['signal', id, name, text])) })
         }
       })
     },

@@ -6,13 +6,14 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
+import { currentCause } from '../../primitives/idempotency/cause.ts'
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { guardsOf } from '../../store/transaction/guards.ts'
 import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
-import { noteRepeatableCall, reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
+import { reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { leaseOf } from '../rows/holders.ts'
@@ -29,8 +30,9 @@ import {
 } from '../rows/rows.ts'
 import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
+import { insertCaused } from './caused-starts.ts'
 import { hasOutput } from './input-schema.ts'
-import { insertStarts, type Started } from './insert-starts.ts'
+import type { Started } from './insert-starts.ts'
 import { runnersOf } from './local-runners.ts'
 import { storedKindOf } from './stored-kind.ts'
 
@@ -219,36 +221,15 @@ function atIndex(error: unknown, call: string, index: number): Error {
 export function* startManySteps(tx: Transaction, rows: readonly NewItem[]): Steps<Started[]> {
   const [first] = rows
   if (first === undefined) return []
-  const started = yield* insertStarts(tx, rows)
+  const started = yield* insertCaused(tx, rows)
   wakeAfter(tx, () => wakeRunner(tx.store, first.name))
   return started
 }
 
 /** Like `startManySteps`, in a transaction of its own. */
-export function startTogether(
-  store: Store,
-  definition: ResolvedDefinition,
-  rows: readonly NewItem[],
-): Promise<Started[]> {
-  return commitAlone(store, definition, rows, () =>
-    store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION),
-  )
-}
-
-/**
- * Runs `commit` for starts that commit in their own transaction. Inside an attempt of a job or a step, it
- * also warns of starts that a retry would repeat, and reports to the attempt whether the commit has
- * succeeded.
- */
-function commitAlone<T>(
-  store: Store,
-  { kind, name }: ResolvedDefinition,
-  rows: readonly NewItem[],
-  commit: () => Promise<T>,
-): Promise<T> {
-  if (rows.some((row) => !row.isNamed && !hasKey(row)))
-    noteRepeatableCall(`start of ${kind} "${name}"`, store)
-  return reportToAttempt(store, commit(), () => rows.map(identityOf))
+export function startTogether(store: Store, rows: readonly NewItem[]): Promise<Started[]> {
+  const committed = store.transaction(async (tx) => runSteps(startManySteps(tx, rows)), OWN_TRANSACTION)
+  return reportToAttempt(store, committed, () => rows.map(identityOf))
 }
 
 /**
@@ -295,11 +276,11 @@ export function* startSteps(tx: Transaction, row: NewItem): Steps<Started> {
   if (tx.joined || guard === undefined) return (yield* startManySteps(tx, [row]))[0] as Started
   hasLocalStart.add(tx)
   const item = { ...row, epoch: guard.epoch, holder: guard.owner, heldEpoch: guard.leaseEpoch }
-  const started = (yield* insertStarts(tx, [item]))[0] as Started
-  const { startedAtMs } = started
+  const started = (yield* insertCaused(tx, [item]))[0] as Started
+  const { id, incarnation = item.incarnation, startedAtMs } = started
   if (startedAtMs !== undefined)
     tx.afterCommit(() => {
-      for (const runner of runnersOf(tx.store)) runner.offer({ ...item, startedAtMs }, guard)
+      for (const runner of runnersOf(tx.store)) runner.offer({ ...item, id, incarnation, startedAtMs }, guard)
     })
   return started
 }
@@ -315,13 +296,13 @@ export async function startAlone(
   options: ResolvedStart,
 ): Promise<Started> {
   const row = await prepareStart(store, definition, input, options)
-  return commitAlone(store, definition, [row], () => commitStart(store, row))
+  return reportToAttempt(store, commitStart(store, row), () => [identityOf(row)])
 }
 
 async function commitStart(store: Store, row: NewItem): Promise<Started> {
-  // The journal commits many starts together, so a lock cannot fence one of them.
-  const isGuarded = guardsOf(store, OWN_TRANSACTION)?.length
-  for (const runner of hasKey(row) || isShortLived(row) || isGuarded ? [] : runnersOf(store)) {
+  // The journal commits many starts together, so a lock cannot fence one of them, and none can have a cause.
+  const needsOwnCommit = guardsOf(store, OWN_TRANSACTION) !== undefined || currentCause() !== undefined
+  for (const runner of hasKey(row) || isShortLived(row) || needsOwnCommit ? [] : runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
     const outcome = await runner.startWork(row, guard)

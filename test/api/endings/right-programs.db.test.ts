@@ -188,7 +188,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'each attempt repeats the starts and events that have no id': {
+  'a retry does not repeat the starts and events of an earlier attempt': {
     'starts an alert job in its catch block': {
       effects: ['mail 503', 'sync'],
       define: ({ hf, job, flaky, mail }) =>
