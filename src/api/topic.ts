@@ -34,12 +34,11 @@ import { recordEvents } from '../messaging/inbox/event-records.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
 import { hashOfHandlers } from '../messaging/inbox/renamed-consumers.ts'
 import { EVENT_RETENTION_MS } from '../messaging/queue/retention-header.ts'
+import { setCause } from '../primitives/idempotency/cause.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
-import { isHoldfast } from '../store/orm/call-in.ts'
 import type { Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
-import { noteRepeatableCall } from '../work/attempts/application-function.ts'
 import type { CommandTopic } from '../work/definition/definition.ts'
 import { MESSAGE_HEADERS } from '../work/saga/message-step.ts'
 import { admitSagaMessage, recordDeadCommand, sagaHandlers } from './barriers.ts'
@@ -209,8 +208,8 @@ export interface Topic<Tx, E extends EventSchemas> extends CommandTopic<E> {
    *
    * If you have no other writes, pass `hf` instead of `tx`. The event has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is rejected, because the event would survive a
-   * rollback. If you pass `hf` inside a job or a step, every retry publishes a new event, unless you set an
-   * `id`. Without an `id`, the call logs a warning, and throws under `alwaysReplay`.
+   * rollback. If you pass `hf` inside a job or a step, a retry does not repeat the event, because Holdfast
+   * derives its id from the attempt's `idempotencyKey` and the data.
    *
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
@@ -389,7 +388,10 @@ export function defineTopic<Tx, E extends EventSchemas>(
       from,
       ...work
     }: v.InferOutput<typeof BatchOptions> & Pick<DefinedConsumer, 'handler' | 'batchHandler'>,
-    given: { readonly handlers: ReadonlyMap<string, object>; readonly options: TopicConsumerOptions | undefined },
+    given: {
+      readonly handlers: ReadonlyMap<string, object>
+      readonly options: TopicConsumerOptions | undefined
+    },
   ): TopicConsumer {
     checkArguments(subject, isName('name', group, 150))
     checkArguments(subject, fitsWithTopic(group, topic))
@@ -449,10 +451,7 @@ export function defineTopic<Tx, E extends EventSchemas>(
         tx,
         publishCall,
         () => (options?.id === undefined ? undefined : ['publish', topic, options.id]),
-        (open) => {
-          if (isHoldfast(tx) && options?.id === undefined) noteRepeatableCall('topic.publish', owner.store)
-          return publish(open, type, data, options)
-        },
+        (open) => publish(open, type, data, options),
       ),
 
     cancel: (tx, id) =>
@@ -484,6 +483,7 @@ export function defineTopic<Tx, E extends EventSchemas>(
         const event = await toEvent(open, defined, message, (type) => handlers.get(type))
         if (event === undefined) return IGNORED
         const { type, data, ...info } = event
+        setCause(open, () => causeOf(event))
         checkHasRun(await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context }))
         return undefined
       }
@@ -503,6 +503,7 @@ export function defineTopic<Tx, E extends EventSchemas>(
         const received = []
         for (const message of messages) received.push(await toEvent(open, defined, message, () => handler))
         const events = received.filter((event) => event !== undefined)
+        setCause(open, () => events.map(causeOf))
         if (events.length > 0)
           checkHasRun(await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context))
       }
@@ -524,6 +525,20 @@ function consumerNamesOf(owner: Internals, topic: string): Set<string> {
   const names = topics.get(topic) ?? new Set()
   consumerNames.set(owner, topics.set(topic, names))
   return names
+}
+
+/**
+ * The time tells an event apart from a later one that reuses its id. An id that Holdfast has derived, a UUID of version
+ * 8, is never reused, and its event has another time if a failover makes a handler publish it again.
+ */
+function causeOf(event: {
+  readonly id: string
+  readonly idempotencyKey: string
+  readonly publishedAtMs: number
+}) {
+  return /^[\da-f]{8}-[\da-f]{4}-8/.test(event.id)
+    ? event.idempotencyKey
+    : [event.idempotencyKey, event.publishedAtMs]
 }
 
 function resolvePublishOptions(given: PublishOptions): PublishOptions {

@@ -8,7 +8,7 @@
  * participants do not pass through this file, because they run no function of the application.
  */
 import { types } from 'node:util'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { isStoreFailure } from '../../primitives/callback/blame.ts'
 import type { Store } from '../../store/store.ts'
@@ -109,38 +109,5 @@ function isOutage(error: unknown): boolean {
     isStoreFailure(error) ||
     isHoldfastError(error, 'TWO_PHASE_IN_DOUBT') ||
     silentStoreOf(error) !== undefined
-  )
-}
-
-/** The definitions for which this process has logged the warning of `noteRepeatableCall`. */
-const warned = new WeakSet<object>()
-
-/**
- * Logs a warning when an attempt starts work or publishes an event without an id, in a transaction of its
- * own. A retry of the attempt would repeat that start or event. The application may want this, as for an
- * alert in a `catch`, so the call does not throw.
- * @throws CONFIG_INVALID under `alwaysReplay`, while the attempt is running. The attempt then fails.
- */
-export function noteRepeatableCall(subject: string, store: Store): void {
-  const running = runningStep.get()
-  if (running === undefined || running.state === 'succeeded') return
-  const { isJob, env } = running.run
-  const remedy =
-    isJob && running.isOwnStore(store)
-      ? "make it with the tx of the job's transaction(name, (tx) => …), or pass an id"
-      : "pass an id made from the attempt's idempotencyKey and the id of the item"
-  if (env.alwaysReplay && running.state === 'running') {
-    const problem = `each attempt of this ${isJob ? 'job' : 'step'} would repeat this call; ${remedy}`
-    running.misuse ??= new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
-    throw running.misuse
-  }
-  if (warned.has(env.definition)) return
-  warned.add(env.definition)
-  env.log.warn(
-    `if this attempt is retried, it will start the work or publish the event again, because the call has no id; ${remedy}`,
-    {
-      name: env.definition.name,
-      call: subject,
-    },
   )
 }

@@ -2,7 +2,6 @@ import { decodeTrace, type TraceHeaders } from '../../core/context/trace.ts'
 import type { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import type { Log } from '../../core/diagnostics/log.ts'
 import { trackWorkerCode } from '../../core/diagnostics/worker-code.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { copyData } from '../../core/validation/copy-data.ts'
@@ -165,9 +164,6 @@ interface AttemptLimits {
     readonly env: {
       readonly store: Store
       readonly lease?: HeldLease | undefined
-      readonly log: Log
-      readonly definition: { readonly name: string }
-      readonly alwaysReplay: boolean
     }
   }
 }

@@ -75,6 +75,11 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
       await write(tx, id, `single ${type}`, `${key} ${count}`)
     }
   const single = events.consumer('single', { placed: handle('placed'), billed: handle('billed') })
+  const starter = events.consumer('starter', {
+    async placed(tx, { id }, { publishedAtMs }) {
+      await notify.start(tx, { subject: id, step: 'event notice', placed: String(publishedAtMs) })
+    },
+  })
   const batch = events.batchConsumer('batch', async (tx, received) => {
     for (const { type, data } of received)
       await write(tx, data.id, `batch ${type}`, `${data.key} ${data.count}`)
@@ -91,12 +96,23 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     },
     many,
   )
+  /** Handlers and jobs start it. It writes through `hf`, and its key must survive the loss of its start. */
+  const notify = hf.job(
+    'notify',
+    async ({ subject, step, placed }: { subject: string; step: string; placed: string }, job) => {
+      await callOutside(subject, step, `${placed} ${job.idempotencyKey}`)
+      await hf.once({ idempotencyKey: job.idempotencyKey }, (tx) => write(tx, subject, step))
+      await pause()
+    },
+    many,
+  )
   const bill = hf.job(
     'bill',
     async ({ id, placed }: Order, job) => {
       await pause()
       const first = await job.transaction('first', (tx) => write(tx, id, 'first'))
       await callOutside(id, 'mail', `${placed} ${job.idempotencyKey}`)
+      await notify.start(hf, { subject: id, step: 'job notice', placed })
       if (job.attempt === 1 && dice.chance(0.2)) throw new Error('try again')
       const second = async (tx: Tx) => {
         await write(tx, id, 'second', first)
@@ -128,9 +144,10 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     },
     { debounce: { key: (event) => event.key, periodMs: 200, maxDelayMs: 1_000 } },
   )
-  const report = hf.job('report', (tick: Date, job) =>
-    job.transaction('tick', (tx) => write(tx, tick.toISOString(), 'tick')),
-  )
+  const report = hf.job('report', (tick: Date, job) => {
+    noteOutside(tick.toISOString(), 'tick', job.idempotencyKey)
+    return job.transaction('tick', (tx) => write(tx, tick.toISOString(), 'tick'))
+  })
 
   // --- sagas -------------------------------------------------------------------------------------------------
 
@@ -177,6 +194,20 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
   })
 
   const reports = hf.cron('reports', '*/4 * * * * *', report)
-  const work = [single, batch, follow, bill, keyed, index, report, reports, wrap, pack, checkout]
+  const work = [
+    single,
+    batch,
+    starter,
+    notify,
+    follow,
+    bill,
+    keyed,
+    index,
+    report,
+    reports,
+    wrap,
+    pack,
+    checkout,
+  ]
   return { hf, ids, dice, pause, events, index, bill, keyed, checkout, participant, work }
 }

@@ -50,7 +50,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
   [
     'accepted work takes effect',
     'a completed job lacks its transaction',
-    `${lacks("kind = 'bill' and state = 'completed'", 'first', 'second', 'follow')}
+    `${lacks("kind = 'bill' and state = 'completed'", 'first', 'second', 'follow', 'job notice')}
       union ${lacks("kind = 'keyed'", 'keyed')}
       union ${lacks("count_of(subject, 'second') > 0", 'follow')}`,
   ],
@@ -62,7 +62,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
   [
     'accepted work takes effect',
     'an event was not handled',
-    `${lacks("count_of(subject, 'published') > 0", 'single placed', 'batch placed')}
+    `${lacks("count_of(subject, 'published') > 0", 'single placed', 'batch placed', 'event notice')}
       union ${lacks("count_of(subject, 'second') > 0", 'single billed', 'batch billed')}`,
   ],
   [
@@ -92,6 +92,15 @@ const CHECKS: readonly [Invariant, string, string][] = [
     `select subject, step from outside
       where step in ('mail', 'charge', 'refund') and split_part(key, ' ', 1) = value_of(subject, 'placed')
       group by 1, 2 having count(distinct key) > 1`,
+  ],
+  [
+    'no effect happens twice',
+    'work that was started again got another key',
+    `select subject, step from outside
+      where step in ('tick', 'event notice')
+        or (step = 'job notice' and split_part(key, ' ', 1) = value_of(subject, 'placed'))
+      group by subject, step, case when step <> 'tick' then split_part(key, ' ', 1) end
+      having count(distinct key) > 1`,
   ],
   [
     'no effect happens twice',
