@@ -40,9 +40,9 @@ import { encodeStepResult, hashValue, UnstorableResult } from '../rows/value.ts'
 import { never } from './active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from './branch-position.ts'
 import { compensateCalls, owesCompensation } from './compensate.ts'
+import { CAUGHT_UP, REPLAYED } from './event-queue.ts'
 import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
-import { CAUGHT_UP, REPLAYED } from './timeline.ts'
 import type { WorkRun } from './work-run.ts'
 
 /** Describes how to run and compensate a step of any kind. */

@@ -32,11 +32,11 @@ import { withFailedAttempt } from '../rows/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
+import { CAUGHT_UP, REPLAYED } from './event-queue.ts'
 import { logLastAttempt, logRetry } from './log-failure.ts'
 import { givenUpError, isGivenUp } from './open-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import { SimulatedCrash } from './simulated-crashes.ts'
-import { CAUGHT_UP, REPLAYED } from './timeline.ts'
 import type { WorkRun } from './work-run.ts'
 
 export type RetryLoopResult<T> =

@@ -6,6 +6,7 @@ import { CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
 import { never } from './active-calls.ts'
 import type { Cancellation, Subject } from './cancellation.ts'
+import { CAUGHT_UP, REPLAYED, type TimelineEvent } from './event-queue.ts'
 import { Mailbox } from './mailbox.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
@@ -13,7 +14,7 @@ import type { Reversal } from './reversal.ts'
 import type { RunActivity } from './run-activity.ts'
 import type { RunAttempts } from './run-attempts.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import { CAUGHT_UP, REPLAYED, Timeline, type TimelineEvent } from './timeline.ts'
+import { Timeline } from './timeline.ts'
 
 /** The members of `WorkRun` that this file needs. */
 interface Run {

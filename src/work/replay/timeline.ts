@@ -17,26 +17,7 @@
  * function has returned. It then skips steps 4 and 5, so that no further attempt begins.
  */
 import type { CallRow } from '../rows/rows.ts'
-
-export const REPLAYED = Number.NEGATIVE_INFINITY
-export const CAUGHT_UP = Number.POSITIVE_INFINITY
-
-export interface TimelineEvent {
-  /** The stored time of the event, or `REPLAYED` or `CAUGHT_UP`. */
-  readonly atMs: number
-  /** Orders events with the same time. Default 0. */
-  readonly rank?: number
-  /**
-   * True if the event is a timer, such as the end of a sleep. Before it fires, the timeline reads the store,
-   * which may have a signal that was sent earlier.
-   */
-  readonly isTimer?: boolean
-  readonly signal?: AbortSignal
-}
-
-interface Queued extends TimelineEvent {
-  release(): void
-}
+import { EventQueue, type QueuedEvent, type TimelineEvent } from './event-queue.ts'
 
 interface TimelineHost {
   /** The timeline counts as an active call while it has work, so that the saga is not parked. */
@@ -61,7 +42,7 @@ export class Timeline {
   /** The recorded calls whose outcomes the replay has yet to hand to the code, in reverse order. */
   readonly #recorded: CallRow[]
   readonly #ready = new Map<string, () => void>()
-  readonly #queued = new Set<Queued>()
+  readonly #queued = new EventQueue()
   #lastOrder: number
   #isActive = false
   #isScheduled = false
@@ -120,7 +101,7 @@ export class Timeline {
 
   /** Calls `release` when the timeline reaches this event, or when the event's signal has aborted. */
   add(event: TimelineEvent, release: () => void): void {
-    this.#queued.add({ ...event, release })
+    this.#queued.add(event, release)
     this.advance()
   }
 
@@ -164,7 +145,7 @@ export class Timeline {
     clearTimeout(this.#blockedTimer)
     if (this.#isStopped) return
     const { awaited } = this
-    if (this.#releaseAll(({ signal }) => signal?.aborted === true)) this.advance()
+    if (releaseAll(this.#queued.takeAll('aborted'))) this.advance()
     else if (awaited !== undefined) this.#repeatNext(awaited)
     else if (this.#queued.size === 0) this.#rest()
     else this.#releaseNext()
@@ -182,36 +163,24 @@ export class Timeline {
   }
 
   #releaseNext(): void {
-    let first: Queued | undefined
-    for (const event of this.#queued) {
-      if (this.#isFrozen && Number.isFinite(event.atMs)) continue
-      if (this.#isClosed && event.atMs !== REPLAYED) continue
-      if (first === undefined || isBefore(event, first)) first = event
-    }
-    if (first === undefined) {
-      this.#rest()
-      return
-    }
-    const { atMs, isTimer } = first
-    const reading = isTimer ? this.#host.readSignalsUntil(atMs) : undefined
+    if (releaseAll(this.#queued.takeAll('replayed'))) this.advance()
+    else if (this.#isClosed) this.#rest()
+    else if (!this.#isFrozen && this.#queued.earliest !== undefined) this.#releaseTimed(this.#queued.earliest)
+    else if (releaseAll(this.#queued.takeAll('caught-up'))) this.advance()
+    else this.#rest()
+  }
+
+  #releaseTimed(event: QueuedEvent): void {
+    const reading = event.isTimer ? this.#host.readSignalsUntil(event.atMs) : undefined
     if (reading !== undefined) {
       this.#isScheduled = true
       void reading.then(this.#requestStep)
       return
     }
-    if (Number.isFinite(atMs)) {
-      this.nowMs = Math.max(this.nowMs, atMs)
-      this.#queued.delete(first)
-      first.release()
-    } else this.#releaseAll((event) => event.atMs === atMs)
+    this.nowMs = Math.max(this.nowMs, event.atMs)
+    this.#queued.take(event)
+    event.release()
     this.advance()
-  }
-
-  #releaseAll(matches: (event: Queued) => boolean): boolean {
-    const events = [...this.#queued].filter(matches)
-    for (const event of events) this.#queued.delete(event)
-    for (const event of events) event.release()
-    return events.length > 0
   }
 
   #rest(): void {
@@ -220,6 +189,8 @@ export class Timeline {
   }
 }
 
-function isBefore(a: TimelineEvent, b: TimelineEvent): boolean {
-  return a.atMs === b.atMs ? (a.rank ?? 0) < (b.rank ?? 0) : a.atMs < b.atMs
+/** Returns false if there are no events. */
+function releaseAll(events: readonly QueuedEvent[]): boolean {
+  for (const event of events) event.release()
+  return events.length > 0
 }

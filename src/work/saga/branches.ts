@@ -16,9 +16,8 @@ import {
   racingBranch,
 } from '../replay/branch-position.ts'
 import { callsUnder } from '../replay/compensate.ts'
+import { REPLAYED } from '../replay/event-queue.ts'
 import { compensateFirst, settledAs } from '../replay/perform.ts'
-import { REPLAYED } from '../replay/timeline.ts'
-import type { WorkRun } from '../replay/work-run.ts'
 import { STAGE } from '../rows/rows.ts'
 import { hashValue } from '../rows/value.ts'
 
@@ -93,7 +92,7 @@ async function runBranches(
     const { signal } = controller
     setMaxListeners(0, signal)
     const { forward, lastMs } = branch
-    return { key, code, controller, path, nested: new BranchPosition(run, { path, signal, forward, lastMs }) }
+    return { key, code, controller, nested: new BranchPosition(run, { path, signal, forward, lastMs }) }
   })
   const closeOthers = (): void => {
     for (const { key, controller } of parts)
@@ -133,9 +132,12 @@ async function runBranches(
     if (!branch.signal.aborted) settle(null)
     return { outcomes, decider }
   }
-  const closed = parts.filter(({ key }) => key !== decider).map(({ path }) => path)
-  await awaitCallsUnder(run, closed)
-  const lost = callsUnder(run, closed)
+  const deciding = `${call.step}/${decider}/`
+  const isClosed = (position: string) =>
+    position.startsWith(`${call.step}/`) && !position.startsWith(deciding)
+  // The code of the aborted branches is not awaited, because it can make no further call.
+  for (const [position, ended] of run.sagaCalls.open) if (isClosed(position)) await run.activity.pause(ended)
+  const lost = callsUnder(run, [`${call.step}/`]).filter(({ position }) => isClosed(position))
   if (kind === 'race' && run.replay.mailbox.requeue(lost)) run.activity.wake()
   await compensateFirst(branch, call, lost, { includeSucceeded: kind === 'race' })
   return { outcomes, decider }
@@ -152,15 +154,6 @@ async function checkReplayed({ run, path, signal }: BranchPosition, running: Pro
   const depth = { isNested: signal.aborted }
   if (run.calls.firstUnreplayed(path, depth) !== undefined) await run.activity.pause(running)
   if (!run.replay.checkReplayed(path, depth)) await never()
-}
-
-/**
- * Waits until the open calls of these aborted branches have ended. The branches' code is not awaited, because
- * it can make no further call.
- */
-async function awaitCallsUnder(run: WorkRun, paths: readonly string[]): Promise<void> {
-  for (const [position, ended] of run.sagaCalls.open)
-    if (paths.some((path) => position.startsWith(path))) await run.activity.pause(ended)
 }
 
 /** The abort reason for the remaining branches after one branch has won or failed. */

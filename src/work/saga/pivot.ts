@@ -9,8 +9,8 @@ import {
   type PositionedCall,
 } from '../replay/branch-position.ts'
 import { confirmAll } from '../replay/compensate.ts'
+import { REPLAYED } from '../replay/event-queue.ts'
 import { commonSpec, perform } from '../replay/perform.ts'
-import { REPLAYED } from '../replay/timeline.ts'
 
 /** Runs the pivot and returns a new context with its result. The old context rejects all further calls. */
 export function callPivot(
