@@ -123,7 +123,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   saga<Input = undefined, Output = void, Given = Input, Signals extends SignalSchemas = SignalSchemas>(
     name: string,
     code: (s: SagaContext<Tx, NoInfer<Signals>>, input: Input) => Promise<Output>,
-    options?: SagaOptions<Input, Given, Signals>,
+    options?: SagaOptions<Input, Given, Signals, Tx>,
   ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, NoInfer<Signals>>
   /**
    * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.

@@ -217,7 +217,7 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
 const ATTEMPT_TIMEOUT_MS = 4 * 3_600_000
 
 const JobSchema = v.object({
-  ...v.omit(WorkSchema, ['signals']).entries,
+  ...v.omit(WorkSchema, ['signals', 'compensate']).entries,
   timeoutMs: v.optional(durationMs(), ATTEMPT_TIMEOUT_MS),
   retry: retryPolicy(CONSUMER_RETRY),
   onFailure: v.optional(functionOf<NonNullable<JobWork['onFailure']>>()),

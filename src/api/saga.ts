@@ -9,7 +9,21 @@ import type { SagaHandle, StartedHandle } from '../work/definition/handles.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } from './work-definition.ts'
 
-export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas = SignalSchemas> {
+export interface SagaOptions<
+  Input,
+  Given = Input,
+  Signals extends SignalSchemas = SignalSchemas,
+  Tx = unknown,
+> {
+  /**
+   * Undoes what the transaction that started the saga has written, such as a reserved seat. If the saga ends as
+   * `failed` or `cancelled`, even before its first step, this transaction commits once, after all other compensations.
+   * It is retried like them, and does not run if an operator abandons the saga.
+   *
+   * A saga that was started with it waits for a worker that has it, so replace it with `false` to remove it.
+   * Default: none.
+   */
+  readonly compensate?: ((tx: Tx, input: Input) => unknown) | false
   /**
    * The timeout of the whole saga, from when it is due until its end or its pivot. Sleeps, retries and the
    * wait for a worker or a limit all count. When the time is over, the saga compensates and fails with
@@ -193,7 +207,7 @@ export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchem
   owner: Internals,
   name: string,
   code: (s: SagaContext<Tx, Signals>, input: Input) => Promise<Output>,
-  options?: SagaOptions<Input, Given, Signals>,
+  options?: SagaOptions<Input, Given, Signals, Tx>,
 ): SagaDefinition<Tx, Given, Stored<Output>, Signals> {
   checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
   const definition = {

@@ -10,9 +10,8 @@ import {
   count,
   delay,
   type EntriesOf,
-  FOREVER_MS,
   functionOf,
-  lifetimeMs,
+  lifetimeOrForever,
   resolveOptions,
   storedName,
   TEN_YEARS_MS,
@@ -60,23 +59,18 @@ const perMs = valueThat<number>(
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
 )
 
-const workRetentionMs = v.optional(
-  v.pipe(
-    valueThat<number | false>(
-      'false, or a number of milliseconds above 0',
-      (ms) => ms === false || (Number.isFinite(ms) && Number(ms) > 0),
-    ),
-    v.transform((ms) => ms || FOREVER_MS),
-    lifetimeMs,
-  ),
-)
-
 export const WorkSchema = v.object({
-  retentionMs: workRetentionMs,
-  failureRetentionMs: workRetentionMs,
+  retentionMs: v.optional(lifetimeOrForever),
+  failureRetentionMs: v.optional(lifetimeOrForever),
   totalTimeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   signals: v.optional(v.record(v.string(), standardSchema, 'must be an object of schemas')),
+  compensate: v.optional(
+    valueThat<NonNullable<ResolvedWorkOptions['compensate']>>(
+      'a function or false',
+      (value) => value === false || typeof value === 'function',
+    ),
+  ),
   concurrency: v.optional(limitSize),
   concurrencyPerWorker: v.optional(limitSize),
   uniqueKey: v.optional(functionOf<(input: never) => string>()),
@@ -152,12 +146,15 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
   const definition: ResolvedDefinition = { ...given, isLimited: isLimited(options) }
   const { store } = owner
   const subject = `start of ${kind} "${name}"`
+  const hasCompensation = typeof options.compensate === 'function'
   const handleOf = (id: string, started?: Started) =>
-    workHandle(store, id, { name, type: kind, started, signals: options.signals }) as SagaHandle<
-      Output,
-      Tx,
-      Signals
-    >
+    workHandle(store, id, {
+      name,
+      type: kind,
+      started,
+      signals: options.signals,
+      hasCompensation,
+    }) as SagaHandle<Output, Tx, Signals>
   function startedHandle(started: Started) {
     const handle = handleOf(started.id, started)
     return { ...handle, isNew: started.isNew, result: freshResult(store, definition, started, handle.result) }

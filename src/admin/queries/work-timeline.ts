@@ -8,7 +8,7 @@ import { NOT_RUN_ADVICE, nameOfNotRun } from '../../work/replay/calls-not-run.ts
 import type { CompensationCause } from '../../work/replay/cancellation.ts'
 import type { StuckReason } from '../../work/replay/work-run.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../work/rows/failed-attempts.ts'
-import { type CallRow, GIVEN_UP_PATH, STAGE } from '../../work/rows/rows.ts'
+import { type CallRow, GIVEN_UP_PATH, OWN_COMPENSATION, STAGE } from '../../work/rows/rows.ts'
 import type { AttemptView, TimelineEntry, WorkSummary } from '../model.ts'
 import { toContent, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
@@ -123,15 +123,15 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
   const failure = stage === STAGE.settled ? currentFailure(subject, call) : null
   const isDone = stage > STAGE.settled
   if (!isDone && failure === null && failures.length === 0) return undefined
-  // The journal records a job's `onFailure` as the compensation of the row `#compensate`. `onFailure` does
-  // not run after a cancellation.
-  const isOnFailure = call.kind === 'compensate'
+  // The journal records a job's `onFailure` and a saga's own `compensate` as the compensation of the row
+  // `#compensate`. `onFailure` does not run after a cancellation.
+  const isOnFailure = call.kind === 'compensate' && item.type !== 'saga'
   if (isOnFailure && parseObject<CompensationCause>(call.result).kind === 'cancelled') return undefined
   const settledAtMs = numberOrNull(call.finished_at_ms)
   const finished = call.failure === SKIPPED ? 'skipped' : 'done'
   const unfinished = item.endedAtMs !== null ? 'failed' : failure === null ? 'begun' : 'failing'
   return {
-    step: isOnFailure ? 'onFailure' : call.step,
+    step: isOnFailure ? 'onFailure' : call.step || OWN_COMPENSATION,
     kind:
       stage === STAGE.confirmed || (!isDone && failures.at(-1)?.phase === 'confirm')
         ? 'confirm'

@@ -46,6 +46,7 @@ export interface ResolvedWorkOptions {
   readonly totalTimeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly signals?: SignalSchemas | undefined
+  readonly compensate?: ((tx: never, input: never) => unknown) | false | undefined
   readonly concurrency?: number | undefined
   readonly concurrencyPerWorker?: number | undefined
   readonly key?: ((input: never) => string) | undefined

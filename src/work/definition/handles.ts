@@ -95,8 +95,8 @@ export interface SagaHandle<
   /**
    * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point of
    * no return: it has begun its pivot or a confirmation. If it returns true, the saga neither begins its pivot nor
-   * completes. A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction
-   * reschedule it.
+   * completes. Unless it has the option `compensate`, a saga that has not begun ends at once, and its id is free:
+   * `cancel` and `start` in one transaction reschedule it.
    *
    * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits,
    * and the result still holds then, so the transaction can act on it.

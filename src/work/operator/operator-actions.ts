@@ -166,8 +166,10 @@ const ATTEMPT_RUNS: Refusal = {
 
 const STAYS_REVERSED = "neither that nor the job's committed transactions will run again"
 
+const STAYS_UNDONE = 'a retry does not restore that, and undoes it again if it fails'
+
 function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
-  const { item, refusal, repeats, reversals, reusers } = plan
+  const { item, refusal, repeats, reversals, reusers, undoneStarts } = plan
   if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
   const unaccepted = (steps: readonly string[]): string =>
     steps.flatMap((step) => (accepted.includes(step) ? [] : `"${step}"`)).join(', ')
@@ -176,15 +178,17 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
     unaccepted(reversals) && `has committed ${unaccepted(reversals)} in onFailure, and ${STAYS_REVERSED}`,
     unaccepted(reusers) &&
       `would run ${unaccepted(reusers)} again with the ids under which it was compensated`,
+    unaccepted(undoneStarts) && `has undone its start in ${unaccepted(undoneStarts)}: ${STAYS_UNDONE}`,
   ].filter((problem) => problem !== '')
   if (problems.length > 0)
     return {
       refusal: `${problems.join(', and ')}; check each, then accept it with --accept-repeat`,
-      repeats: [...repeats, ...reversals, ...reusers],
+      repeats: [...repeats, ...reversals, ...reusers, ...undoneStarts],
     }
   const warnings = [
     ...repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`),
     ...reversals.map((step) => `has committed "${step}" in onFailure, and ${STAYS_REVERSED}`),
+    ...undoneStarts.map((name) => `has undone its start in "${name}": ${STAYS_UNDONE}`),
   ]
   for (const step of reusers)
     warnings.push(
@@ -426,6 +430,8 @@ function decideAbandonment(item: JournalTree): Decision {
   const effects = item.calls
     .flatMap((row) => effectsOf(item, row))
     .map((step) => `"${step}" is not compensated, and keeps any effect that it has`)
+  if (item.hasCompensation)
+    effects.push('does not run its compensate option, and keeps what its start has written')
   return {
     // A job has no compensation that could be lost.
     risks: item.isJob ? [] : effects,

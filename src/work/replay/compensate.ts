@@ -51,10 +51,13 @@ export async function compensateRun(run: WorkRun, cause: CompensationCause): Pro
   decideToCompensate(run, cause)
   abandonOpenCalls(run)
   await failpoint('work.turn')
-  return (
-    (await compensateCalls(run, [...run.calls], { includeSucceeded: true })) &&
-    (await awaitCompensations(run))
-  )
+  // The compensation of the decision's own row undoes the saga's start, so it waits for all others.
+  for (const isLast of [false, true]) {
+    const rows = [...run.calls].filter(({ kind }) => (kind === 'compensate') === isLast)
+    if (!(await compensateCalls(run, rows, { includeSucceeded: true }))) return false
+    if (!(await awaitCompensations(run))) return false
+  }
+  return true
 }
 
 /** Records the decision to compensate. From now on no new call begins, even in a replay. */

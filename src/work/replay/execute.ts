@@ -54,7 +54,7 @@ function prepare(run: WorkRun): boolean {
     if (leftMs <= 0) cancellation.request('time-out')
     const { cause } = cancellation
     if (cause !== undefined) {
-      // The item has made no call, so nothing needs compensating. Only a job's `onFailure` may have to run.
+      // The item has made no call, so only a job's `onFailure` or a saga's own `compensate` may have to run.
       void (run.replay.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
       return false
     }

@@ -185,6 +185,7 @@ export class WorkRun {
 
   /** Names a phase of a call in a message. For a job, it omits the step, which is an internal detail. */
   describe(phase: AttemptPhase, step: string): string {
+    if (this.env.definition.kind === 'saga' && step === '') return 'the compensate option'
     if (this.env.definition.kind !== 'job') return describePhase(phase, step)
     return phase === 'do' ? 'an attempt' : 'onFailure'
   }

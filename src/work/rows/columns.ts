@@ -19,6 +19,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
     'is_decisive',
     'quota',
     'server_run',
+    'has_compensation',
     'key_concurrency',
     'key_rate',
   ].map((name) => [name, 'integer']),

@@ -89,6 +89,9 @@ export const ON_FAILURE_PATH = '#compensate/'
 /** The prefix of the position of each receipt, whose kind is `job-transaction`. See attempts/write-receipts.ts. */
 export const RECEIPT_PATH = '#receipt/'
 
+/** The name under which operators see a saga's option `compensate`. */
+export const OWN_COMPENSATION = 'compensate'
+
 /** The prefix of the position of each row of the kind `given-up`. The name of the skipped call follows. */
 export const GIVEN_UP_PATH = '#given-up/'
 
@@ -196,6 +199,8 @@ export interface WorkRow {
   readonly epoch: bigint
   /** True if the item was started as a job. A deploy may have changed the definition since. */
   readonly isJob: boolean
+  /** True if the item was started as a saga with the option `compensate`. */
+  readonly hasCompensation: boolean
   /** How many times in a row the item was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
   /** How many times in a row a graceful worker shutdown has aborted the item's step. */
@@ -274,6 +279,7 @@ export interface NewItem {
    * `holdfast serve`.
    */
   readonly kind: 'job' | 'saga' | 'schedule' | 'declared'
+  readonly hasCompensation: boolean
   readonly key: string | null
   /** See key-limits.ts. */
   readonly keyConcurrency: number | null

@@ -11,7 +11,7 @@ import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import { NOW_US } from '../../store/sql/store-time.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { NOT_PARKED } from './conditions.ts'
+import { NOT_PARKED, TAKES_STARTS } from './conditions.ts'
 import { AWAITS_ITS_TURN } from './debounce.ts'
 import { NEVER_BEGUN, parseIdentity, STAGE, type WorkEnd, type WorkRow, workIdentity } from './rows.ts'
 import { wakeRunner } from './wake-runners.ts'
@@ -235,6 +235,14 @@ export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql 
   )`
 }
 
+interface Cancelling {
+  readonly id: string
+  readonly name?: string | undefined
+  readonly isExact: boolean
+  /** True if the caller's definition has the option `compensate`, which the saga may have been started without. */
+  readonly hasCompensation?: boolean | undefined
+}
+
 /**
  * Cancels an item, unless it has ended or reached its point of no return.
  *
@@ -251,23 +259,20 @@ export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql 
  */
 export async function cancelIfPossible(
   tx: Transaction,
-  {
-    id,
-    name,
-    isExact,
-  }: { readonly id: string; readonly name?: string | undefined; readonly isExact: boolean },
+  { id, name, isExact, hasCompensation }: Cancelling,
 ): Promise<Delivery> {
   const { table, dialect } = tx.store
   const isChosen = isItem(id, name)
   const isPossible = sql`ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))}`
+  const needsRunner = hasCompensation ? sql`1 = 1` : sql`not (${CAN_END_AT_ONCE})`
   const lock = sql`select 1 from ${table('work')} where id = ${id}${dialect.forUpdate()}`
   // Between two of these statements, another transaction may start the item, or replace it by a new one with the
   // same id. The loop then tries again, and ends the new item at once. Sending the new item a signal instead would
   // leave its id taken, so that a start after this cancellation would do nothing.
   for (;;) {
-    if (await endBeforeBegin(tx, isChosen)) return true
+    if (!hasCompensation && (await endBeforeBegin(tx, isChosen))) return true
     const maySend = !isExact || (await tx.query(lock)).length > 0
-    const receiver = sql`${isChosen} and ${isPossible} and not (${CAN_END_AT_ONCE})`
+    const receiver = sql`${isChosen} and ${isPossible} and ${needsRunner}`
     if (maySend && (await insertFor(tx, receiver, CANCELLATION)) > 0) break
     const [found] = await tx.query<{ is_possible: unknown }>(sql`
       select case when ${isPossible} then 1 else 0 end as is_possible
@@ -276,9 +281,11 @@ export async function cancelIfPossible(
     if (found === undefined) return 'missing'
     if (Number(found.is_possible) === 0) return false
   }
-  // Free the item's unique key. Otherwise a new start with this key would be skipped in favor of an item that
-  // will not complete.
-  await tx.execute(sql`update ${table('work')} set dedup = null where id = ${id} and dedup = 'unique'`)
+  // Free the item's unique key, or its debounce key if it still takes starts. Otherwise a new start with this key
+  // would be skipped in favor of an item that will not complete.
+  await tx.execute(
+    sql`update ${table('work')} set dedup = null where id = ${id} and ${sql.raw(TAKES_STARTS)} is not null`,
+  )
   if (isExact) await markCancelled(tx, sql`id = ${id}`)
   else tx.beforeCommit(confirmCancellations, id)
   return true
@@ -310,10 +317,12 @@ function markCancelled(tx: Transaction, isChosen: Sql): Promise<number> {
 
 /**
  * Matches the items that a cancellation can end without a runner, because they have never begun. A child, or
- * a transaction of `holdfast serve`, always needs a runner, which announces its end.
+ * a transaction of `holdfast serve`, always needs a runner, which announces its end. So does a
+ * saga with its own `compensate`.
  */
 const CAN_END_AT_ONCE = sql.raw(
-  "begun = 0 and phase = 'forward' and retry_id is null and parent_id is null and kind <> 'declared'",
+  "begun = 0 and phase = 'forward' and retry_id is null and parent_id is null and kind <> 'declared' " +
+    'and has_compensation is null',
 )
 
 /**

@@ -7,6 +7,7 @@ export interface StoredItem {
   readonly incarnation: unknown
   readonly name: string
   readonly kind: string
+  readonly has_compensation: unknown
   readonly epoch: string | number | bigint
   readonly crashes: unknown
   readonly interruptions: unknown
@@ -25,7 +26,7 @@ export interface StoredItem {
 
 export const WORK_COLUMNS = sql.raw(
   'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, ' +
-    'claimed_at_ms, deadline_at_ms, parent_id, input, input_check, retry_id, context, trace',
+    'claimed_at_ms, deadline_at_ms, parent_id, input, input_check, retry_id, context, trace, has_compensation',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {
@@ -35,6 +36,7 @@ export function toWorkRow(row: StoredItem): WorkRow {
     name: row.name,
     epoch: BigInt(row.epoch),
     isJob: row.kind === 'job',
+    hasCompensation: Number(row.has_compensation) === 1,
     crashes: Number(row.crashes),
     interruptions: Number(row.interruptions),
     mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),

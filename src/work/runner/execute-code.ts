@@ -4,10 +4,12 @@ import { registerFailureCallback } from '../job/failure-callback.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { executeRun } from '../replay/execute.ts'
 import { callSaga } from '../saga/context-of.ts'
+import { registerOwnCompensation } from '../saga/own-compensation.ts'
 
 /** Runs `code`, which defaults to the definition's own code, and then ends the run. Never rejects. */
 export function executeCode(root: BranchPosition, code = () => callCode(root)): Promise<void> {
   registerFailureCallback(root.run)
+  registerOwnCompensation(root.run)
   return executeRun(root.run, root, code)
 }
 

@@ -600,6 +600,7 @@ function rowOf(item: NewItem): WorkRow {
     input,
     inputCheck: item.inputCheck,
     isJob: item.kind === 'job',
+    hasCompensation: item.hasCompensation,
     retryId: item.retryId,
     context: item.context,
     trace: item.trace,

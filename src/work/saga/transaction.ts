@@ -23,7 +23,7 @@ import type { WorkRun } from '../replay/work-run.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 
-type TransactionFunction = (tx: BegunTransaction, context: AttemptContext) => Promise<unknown>
+export type TransactionFunction = (tx: BegunTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
  * Runs a transaction that takes effect exactly once. On the store of the saga's journal, the
@@ -139,7 +139,7 @@ async function throughBarrier(
 }
 
 /** Runs `work` and writes the call's journal row in one transaction. */
-async function withRow(
+export async function withRow(
   run: WorkRun,
   context: AttemptContext,
   supervisor: Supervisor,

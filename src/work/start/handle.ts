@@ -39,6 +39,7 @@ export function workHandle<Output>(
     readonly type: ResolvedDefinition['kind']
     readonly started: Started | undefined
     readonly signals?: SignalSchemas | undefined
+    readonly hasCompensation?: boolean
   },
 ): SagaHandle<Output> {
   const kind = of?.type ?? 'saga'
@@ -106,7 +107,13 @@ export function workHandle<Output>(
       return change(`${kind}.cancel`, on, ['cancel', id], () => {
         checkArguments(`${kind}.cancel`, unexpected === undefined || 'the only argument is tx')
         const delaysNobody = isHoldfast(on) || store.dialect.singleWriter
-        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: delaysNobody || tx.joined })
+        return (tx) =>
+          cancelIfPossible(tx, {
+            id,
+            hasCompensation: of?.hasCompensation,
+            name: of?.name,
+            isExact: delaysNobody || tx.joined,
+          })
       })
     },
     signal(...given: unknown[]) {

@@ -88,6 +88,7 @@ export function newItem(
     place: 0,
     isNamed: about.isNamed === true,
     kind: storedKindOf(definition),
+    hasCompensation: typeof definition.options.compensate === 'function',
     key: key ?? null,
     keyConcurrency: about.keyLimits?.keyConcurrency ?? null,
     keyRate: about.keyLimits?.keyRate ?? null,

@@ -11,6 +11,8 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   readonly state: WorkState
   readonly reason: string | null
   readonly isJob: boolean
+  /** True if the saga was started with the option `compensate`. */
+  readonly hasCompensation: boolean
   readonly hasEnded: boolean
   /**
    * True if the item needs attention: it is stuck, or has failed without a business refusal. See the column `cause`.
@@ -40,7 +42,13 @@ interface TreeRow
     Record<'id' | 'name' | 'kind', string>,
     Record<'parent_id' | 'reason' | 'cause' | 'waits_for' | 'waits', string | null>,
     Record<
-      'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
+      | 'incarnation'
+      | 'retry_id'
+      | 'ended_at_ms'
+      | 'held_epoch'
+      | 'claimed_at_ms'
+      | 'is_erased'
+      | 'has_compensation',
       unknown
     > {
   readonly state: WorkState
@@ -51,7 +59,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(sql`
     select
-      id, incarnation, name, kind, retry_id,
+      id, incarnation, name, kind, retry_id, has_compensation,
       ${currentState(tx.store)} as state,
       waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch, claimed_at_ms, is_erased, dedup_key,
       ${newerStartsColumns(tx.store)}
@@ -79,6 +87,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       parentId: row.parent_id,
       reason: row.reason,
       isJob: row.kind === 'job',
+      hasCompensation: Number(row.has_compensation) === 1,
       hasEnded: row.ended_at_ms !== null,
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,

@@ -27,6 +27,7 @@ import {
   callerOf,
   isDeclinedCommand,
   markerRow,
+  OWN_COMPENSATION,
   type Reason,
   STAGE,
 } from '../../rows/rows.ts'
@@ -53,6 +54,11 @@ export interface RetryPlan {
    * own transactions, which a retry does not run again.
    */
   readonly reversals: readonly string[]
+  /**
+   * The options `compensate` that have run, of the saga and of its children that run again. The retry cannot repeat
+   * the transactions that they have undone.
+   */
+  readonly undoneStarts: readonly string[]
   /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
@@ -75,7 +81,16 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
   const first = from === undefined ? corrected : findCall(calls, from)
   const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(item)
   if (refusal !== undefined)
-    return { item, kept: [], children: [], repeats: [], reusers: [], reversals: [], refusal }
+    return {
+      item,
+      kept: [],
+      children: [],
+      repeats: [],
+      reusers: [],
+      reversals: [],
+      undoneStarts: [],
+      refusal,
+    }
 
   const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
   const cut = findCut(item, calls, forced, first)
@@ -133,8 +148,28 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       ...item.ofOnFailure,
       ...children.flatMap(([step, plan]) => plan.reversals.map((inner) => `${step}/${inner}`)),
     ],
+    undoneStarts: [
+      ...ownUndoneStart(item),
+      ...dropped.flatMap(({ step }) =>
+        allUndoneStarts(item.children.get(step)).map((one) => `${step}/${one}`),
+      ),
+      ...children.flatMap(([step, plan]) => plan.undoneStarts.map((inner) => `${step}/${inner}`)),
+    ],
     refusal: refusalOfChildren(item, dropped, children),
   }
+}
+
+function ownUndoneStart({ isJob, calls }: JournalTree): string[] {
+  const hasRun = calls.some(({ kind, stage }) => kind === 'compensate' && stage === STAGE.compensated)
+  return hasRun && !isJob ? [OWN_COMPENSATION] : []
+}
+
+function allUndoneStarts(item: JournalTree | undefined): string[] {
+  if (item === undefined) return []
+  const inner = [...item.children].flatMap(([step, child]) =>
+    allUndoneStarts(child).map((one) => `${step}/${one}`),
+  )
+  return [...ownUndoneStart(item), ...inner]
 }
 
 /** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
