@@ -120,11 +120,17 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * })
    * ```
    */
-  saga<Input = undefined, Output = void, Given = Input, Signals extends SignalSchemas = SignalSchemas>(
+  saga<
+    Input = undefined,
+    Output = void,
+    Given = Input,
+    Signals extends SignalSchemas = SignalSchemas,
+    Progress = unknown,
+  >(
     name: string,
-    code: (s: SagaContext<Tx, NoInfer<Signals>>, input: Input) => Promise<Output>,
-    options?: SagaOptions<Input, Given, Signals, Tx>,
-  ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, NoInfer<Signals>>
+    code: (s: SagaContext<Tx, NoInfer<Signals>, NoInfer<Progress>>, input: Input) => Promise<Output>,
+    options?: SagaOptions<Input, Given, Signals, Tx, Progress>,
+  ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, NoInfer<Signals>, Stored<NoInfer<Progress>>>
   /**
    * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.
    *
@@ -142,11 +148,11 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * await hf.transaction((tx) => sendReceipt.start(tx, order))
    * ```
    */
-  job<Input = undefined, Output = void, Given = Input>(
+  job<Input = undefined, Output = void, Given = Input, Progress = unknown>(
     name: string,
-    work: (input: Input, context: JobContext<Tx>) => Output | PromiseLike<Output>,
-    options?: JobOptions<Input, Tx, Given>,
-  ): JobDefinition<Tx, NoInfer<Given>, Stored<Output>>
+    work: (input: Input, context: JobContext<Tx, NoInfer<Progress>>) => Output | PromiseLike<Output>,
+    options?: JobOptions<Input, Tx, Given, Progress>,
+  ): JobDefinition<Tx, NoInfer<Given>, Stored<Output>, Stored<NoInfer<Progress>>>
   /**
    * Defines a schedule, which runs `work` at each tick of a cron expression. Add the result to the list of a
    * worker. A tick starts only one run, however many workers have the schedule.

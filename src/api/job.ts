@@ -13,7 +13,7 @@ import type { JobContext, JobWork } from '../work/definition/job-context.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } from './work-definition.ts'
 
-export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
+export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress = unknown> {
   /**
    * Validates the input when the job is started. If the schema transforms the input, the job receives the
    * transformed value. Default: no validation.
@@ -24,6 +24,11 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    * schema that was used at the start would change or reject its own output.
    */
   readonly schema?: StandardSchemaV1<Given, Input>
+  /**
+   * The schema of the values that the job passes to `report`. It gives them and the handle's `progress` their type, and
+   * must not be async. Default: any value.
+   */
+  readonly progress?: StandardSchemaV1<unknown, Progress>
   /**
    * How a failed attempt is retried. Default: 100 attempts, with delays from 100 ms to 5 minutes. That lasts
    * about five hours.
@@ -47,7 +52,10 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input> {
    * `idempotencyKey`, even if a retried job fails again. `error` has the name, message, code and causes of the thrown
    * error, but not its class. `attempt` counts the attempts of `onFailure` itself. Default: none.
    */
-  readonly onFailure?: (error: Error, context: JobContext<Tx> & { readonly input: Input }) => unknown
+  readonly onFailure?: (
+    error: Error,
+    context: JobContext<Tx, Progress> & { readonly input: Input },
+  ) => unknown
   /** How many jobs of this kind run at the same time, across all processes. Default: no limit. */
   readonly concurrency?: number
   /**
@@ -130,7 +138,7 @@ export interface JobStartOptions {
 }
 
 /** The result of `hf.job`: one kind of job. Add it to the list of a worker. Any process can start it. */
-export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
+export interface JobDefinition<Tx, Input, Output, Progress = unknown> extends WorkDefinition {
   /** The name that was passed to `hf.job`. */
   readonly name: string
   /**
@@ -157,7 +165,7 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
     tx: Tx | AnyHoldfast,
     input: Argument<Input>,
     options?: JobStartOptions,
-  ): Promise<StartedHandle<JobHandle<Output, Tx>>>
+  ): Promise<StartedHandle<JobHandle<Output, Tx, Progress>>>
   /**
    * Like `start` for each item, with one statement for every 2,000 jobs. Returns their handles in the same order.
    * @throws the errors of `start`, which name the index of the item. No job is started then.
@@ -169,7 +177,7 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
   startMany(
     tx: Tx | AnyHoldfast,
     items: readonly ({ readonly input: Input } & JobStartOptions)[],
-  ): Promise<StartedHandle<JobHandle<Output, Tx>>[]>
+  ): Promise<StartedHandle<JobHandle<Output, Tx, Progress>>[]>
   /**
    * Starts the job and waits for its result. A worker in any process can run it.
    * @throws the errors of `start` and of the handle's `result`
@@ -211,7 +219,7 @@ export interface JobDefinition<Tx, Input, Output> extends WorkDefinition {
    * const state = await sendReceipt.get(`receipt-${order.id}`).state()
    * ```
    */
-  get(id: string): JobHandle<Output, Tx>
+  get(id: string): JobHandle<Output, Tx, Progress>
 }
 
 const ATTEMPT_TIMEOUT_MS = 4 * 3_600_000
@@ -223,12 +231,12 @@ const JobSchema = v.object({
   onFailure: v.optional(functionOf<NonNullable<JobWork['onFailure']>>()),
 } satisfies EntriesOf<JobOptions<unknown>>)
 
-export function defineJob<Tx, Input, Output, Given>(
+export function defineJob<Tx, Input, Output, Given, Progress>(
   owner: Internals,
   name: string,
-  work: (input: Input, context: JobContext<Tx>) => Output | PromiseLike<Output>,
-  options?: JobOptions<Input, Tx, Given>,
-): JobDefinition<Tx, Given, Stored<Output>> {
+  work: (input: Input, context: JobContext<Tx, Progress>) => Output | PromiseLike<Output>,
+  options?: JobOptions<Input, Tx, Given, Progress>,
+): JobDefinition<Tx, Given, Stored<Output>, Stored<Progress>> {
   checkArguments('hf.job', isName('the name', name, 150), isFunction('the work', work))
   const { timeoutMs, retry, onFailure, ...limits } = resolveOptions('hf.job', JobSchema, options)
   const code = { work: work as JobWork['work'], timeoutMs, retry, onFailure }

@@ -14,6 +14,7 @@ export interface SagaOptions<
   Given = Input,
   Signals extends SignalSchemas = SignalSchemas,
   Tx = unknown,
+  Progress = unknown,
 > {
   /**
    * Undoes what the transaction that started the saga has written, such as a reserved seat. If the saga ends as
@@ -57,6 +58,11 @@ export interface SagaOptions<
    * received.
    */
   readonly signals?: Signals
+  /**
+   * The schema of the values that the saga passes to `s.report`. It gives them and the handle's `progress` their type, and
+   * must not be async. Default: any value.
+   */
+  readonly progress?: StandardSchemaV1<unknown, Progress>
   /**
    * How many sagas of this kind run at the same time, across all processes. A saga that sleeps or waits for
    * longer than the worker's `parkDelayMs` releases its slot, so the number of unfinished sagas can exceed
@@ -117,8 +123,13 @@ export interface SagaOptions<
 }
 
 /** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
-export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas = SignalSchemas>
-  extends WorkDefinition {
+export interface SagaDefinition<
+  Tx,
+  Input,
+  Output,
+  Signals extends SignalSchemas = SignalSchemas,
+  Progress = unknown,
+> extends WorkDefinition {
   readonly name: string
   /**
    * Starts the saga if and only if `tx` commits, and returns its handle. The input can hold JSON values,
@@ -146,7 +157,7 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
     tx: Tx | AnyHoldfast,
     input: Argument<Input>,
     options?: StartOptions,
-  ): Promise<StartedHandle<SagaHandle<Output, Tx, Signals>>>
+  ): Promise<StartedHandle<SagaHandle<Output, Tx, Signals, Progress>>>
   /**
    * Like `start` for each item, with one statement for every 2,000 items. Returns their handles in the same order.
    * @throws the errors of `start`, which name the index of the item. No item is started then.
@@ -158,7 +169,7 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
   startMany(
     tx: Tx | AnyHoldfast,
     items: readonly ({ readonly input: Input } & StartOptions)[],
-  ): Promise<StartedHandle<SagaHandle<Output, Tx, Signals>>[]>
+  ): Promise<StartedHandle<SagaHandle<Output, Tx, Signals, Progress>>[]>
   /**
    * Starts the saga and waits for its output. A worker in any process can run it.
    * @throws the errors of `start` and of the handle's `result`
@@ -200,15 +211,15 @@ export interface SagaDefinition<Tx, Input, Output, Signals extends SignalSchemas
    * const state = await checkout.get(`checkout-${order.id}`).state()
    * ```
    */
-  get(id: string): SagaHandle<Output, Tx, Signals>
+  get(id: string): SagaHandle<Output, Tx, Signals, Progress>
 }
 
-export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchemas>(
+export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchemas, Progress>(
   owner: Internals,
   name: string,
-  code: (s: SagaContext<Tx, Signals>, input: Input) => Promise<Output>,
-  options?: SagaOptions<Input, Given, Signals, Tx>,
-): SagaDefinition<Tx, Given, Stored<Output>, Signals> {
+  code: (s: SagaContext<Tx, Signals, Progress>, input: Input) => Promise<Output>,
+  options?: SagaOptions<Input, Given, Signals, Tx, Progress>,
+): SagaDefinition<Tx, Given, Stored<Output>, Signals, Stored<Progress>> {
   checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
   const definition = {
     name,

@@ -64,6 +64,7 @@ export const WorkSchema = v.object({
   failureRetentionMs: v.optional(lifetimeOrForever),
   totalTimeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
+  progress: v.optional(standardSchema),
   signals: v.optional(v.record(v.string(), standardSchema, 'must be an object of schemas')),
   compensate: v.optional(
     valueThat<NonNullable<ResolvedWorkOptions['compensate']>>(
@@ -132,10 +133,15 @@ interface Methods<Tx, Output, Handle> extends WorkDefinition {
 }
 
 /** Builds the result of `hf.saga` or `hf.job`. */
-export function createDefinition<Tx, Output, Signals extends SignalSchemas = SignalSchemas>(
+export function createDefinition<
+  Tx,
+  Output,
+  Signals extends SignalSchemas = SignalSchemas,
+  Progress = unknown,
+>(
   owner: Internals,
   given: Omit<ResolvedDefinition, 'isLimited'>,
-): Methods<Tx, Output, SagaHandle<Output, Tx, Signals>> {
+): Methods<Tx, Output, SagaHandle<Output, Tx, Signals, Progress>> {
   const { name, kind, options } = given
   const { periodMs = 0, maxDelayMs = periodMs } = options.debounce ?? {}
   checkArguments(
@@ -154,7 +160,7 @@ export function createDefinition<Tx, Output, Signals extends SignalSchemas = Sig
       started,
       signals: options.signals,
       hasCompensation,
-    }) as SagaHandle<Output, Tx, Signals>
+    }) as SagaHandle<Output, Tx, Signals, Progress>
   function startedHandle(started: Started) {
     const handle = handleOf(started.id, started)
     return { ...handle, isNew: started.isNew, result: freshResult(store, definition, started, handle.result) }

@@ -15,7 +15,8 @@ const sagas = [
   hf.saga('parent', (s) => s.child('child', refuse, undefined)),
   hf.saga('echo', async (s, input) => ({ input, signal: await s.receive('go') })),
   hf.saga('index', async (_, page) => page, { debounce: { key: (page) => page.id, periodMs: 2_000 } }),
-  hf.saga('broken', async () => {
+  hf.saga('broken', async (s) => {
+    s.report({ stage: 'reserve' })
     throw new Error(new Error('sold out').stack)
   }),
 ]

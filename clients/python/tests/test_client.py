@@ -91,6 +91,7 @@ def test_reports_a_failed_saga_without_its_stack(typescript):
     typescript.start_work("broken", id="broken")
     saga = typescript.read_work("broken", wait_timeout_ms=60_000)
     assert (saga.state, saga.message, saga.reason) == ("failed", "Error: sold out", None)
+    assert saga.progress == typescript.read_work("broken").progress == {"stage": "reserve"}
 
 
 @pytest.mark.parametrize("name", ["refuse", "parent"])

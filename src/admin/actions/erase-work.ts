@@ -222,6 +222,7 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
       update ${table('work')}
       set input = null,
         output = null,
+        progress = null,
         context = null,
         trace = null,
         reason = ${ERASED_REASON},

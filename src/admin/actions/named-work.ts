@@ -9,7 +9,9 @@ import { workHandle } from '../../work/start/handle.ts'
 import type { WorkSummary } from '../model.ts'
 import { TYPE } from '../queries/work-types.ts'
 
-export type FoundWork = Pick<WorkSummary, 'id' | 'name' | 'type' | 'state'>
+export type FoundWork = Pick<WorkSummary, 'id' | 'name' | 'type' | 'state'> & {
+  readonly hasProgress: unknown
+}
 
 /**
  * Returns the items in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -22,7 +24,8 @@ export async function findWork(
 ): Promise<FoundWork[]> {
   const rows = await store.read<FoundWork>(
     sql`
-    select id, name, ${TYPE} as type, ${currentState(store)} as state
+    select id, name, ${TYPE} as type, ${currentState(store)} as state,
+      case when progress is not null then 1 end as "hasProgress"
     from ${store.table('work')} as s
     where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )

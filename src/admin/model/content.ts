@@ -11,6 +11,7 @@ export interface ContentOrigin {
     | 'headers'
     | 'input'
     | 'output'
+    | 'progress'
     | 'result'
     | 'signal'
     | 'conflict'

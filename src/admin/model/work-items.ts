@@ -116,6 +116,8 @@ export interface WorkDetailsView extends WorkSummary {
   readonly error: ErrorView | null
   readonly input: Content | null
   readonly output: Content | null
+  /** The latest value that the item has passed to `report`. */
+  readonly progress: Content | null
   /** The saga's last 500 calls (steps, sleeps and so on) and their compensations, oldest first. */
   readonly timeline: readonly TimelineEntry[]
   readonly hasEarlierCalls: boolean

@@ -17,7 +17,8 @@ const CALLS_MAX = 500
 const SIGNALS_MAX = 100
 const RESULT_BYTES_MAX = 16_384
 
-interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'holder', string | null> {
+interface DetailsRow
+  extends Record<'input' | 'output' | 'progress' | 'reason' | 'waits' | 'holder', string | null> {
   readonly incarnation: string
   readonly retry_id: unknown
   readonly claimed_at_ms: unknown
@@ -78,6 +79,7 @@ export async function readWorkDetails(reader: BoundedReader, given: string): Pro
     deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
     input: content('input', row.input),
     output: content('output', row.output),
+    progress: content('progress', row.progress),
     timeline: toTimeline(subject, calls.slice(0, limitOf(reader, CALLS_MAX)).reverse()),
     latestAttempts: [
       ...failures.map((attempt) => toAttemptView(subject, attempt)),
@@ -188,7 +190,7 @@ function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[
   return store.read(sql`
     select
       incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)},
-      ${limited('output', maxBytes)},
+      ${limited('output', maxBytes)}, ${limited('progress', maxBytes)},
       case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return
     from ${store.table('work')} as s
     where id = ${id}`)

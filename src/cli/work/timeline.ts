@@ -28,6 +28,7 @@ export function printWorkTimeline(item: WorkDetailsView): string[] {
     ...(item.endedAtMs === null ? [] : [['ended', `${new Date(item.endedAtMs).toISOString()}`]]),
     ...(item.parentId === null ? [] : [['child of', item.parentId]]),
     ['input', truncateToLine(item.input?.text ?? '-', 70)],
+    ...(item.progress === null ? [] : [['progress', truncateToLine(item.progress.text ?? '-', 70)]]),
     ...(item.output === null ? [] : [['output', truncateToLine(item.output.text ?? '-', 70)]]),
     ['why', item.why],
   ])

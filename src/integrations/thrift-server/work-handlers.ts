@@ -79,6 +79,11 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
     }
   }
 
+  async function withProgress(work: WireWork, mayHaveOne: boolean): Promise<WireWork> {
+    const progress = mayHaveOne ? await workHandle(store, work.id).progress() : undefined
+    return progress === undefined ? work : { ...work, progressJson: encodeForeign('progress', progress) }
+  }
+
   return [
     handler(startWork, async ({ name, id, inputJson, totalTimeoutMs: limit, traceJson }) => {
       const definition = byName.get(name)
@@ -104,13 +109,17 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       // An item that is stuck or has ended can run again before its outcome is read, so that wait is limited too.
       for (let waitMs = waitTimeoutMs; ; waitMs = 0) {
         const info = await find(id)
-        if (!isOver(info) && waitMs === 0) return { id, name: info.name, state: info.state }
+        if (!isOver(info) && waitMs === 0)
+          return withProgress({ id, name: info.name, state: info.state }, info.hasProgress !== null)
         const late = linkSignals(signal)
         const alarm = after(store.clock, isOver(info) ? Math.max(waitMs, READ_END_MS) : waitMs, () =>
           late.abort(),
         )
         try {
-          return await describeEnd(info, late.signal)
+          return await withProgress(
+            await describeEnd(info, late.signal),
+            info.hasProgress !== null || !isOver(info),
+          )
         } catch (error) {
           if (signal.aborted || error !== late.signal.reason) throw error
         } finally {

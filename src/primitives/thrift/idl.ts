@@ -79,6 +79,7 @@ const workStruct = struct(
     step: [6, string],
     reason: [7, string],
     detailsJson: [8, string],
+    progressJson: [9, string],
   },
 )
 const lockStruct = struct({

@@ -46,6 +46,7 @@ export interface ResolvedWorkOptions {
   readonly totalTimeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly signals?: SignalSchemas | undefined
+  readonly progress?: StandardSchemaV1<unknown, unknown> | undefined
   readonly compensate?: ((tx: never, input: never) => unknown) | false | undefined
   readonly concurrency?: number | undefined
   readonly concurrencyPerWorker?: number | undefined
@@ -330,7 +331,7 @@ export interface PatchOptions {
 type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
 
 /** The methods that are available both before and after the pivot. */
-interface Common<Self, Signals extends SignalSchemas> {
+interface Common<Self, Signals extends SignalSchemas, Progress> {
   readonly sagaId: string
   /**
    * Returns the end time of the latest call, in milliseconds since 1970. Replays see the same time.
@@ -384,6 +385,17 @@ interface Common<Self, Signals extends SignalSchemas> {
     options?: ReceiveOptions<Payload>,
   ): Promise<NoInfer<Payload>>
   /**
+   * Stores a value, such as a stage or a payment URL, which the saga's handle reads with `progress`. It becomes visible
+   * only once the calls before it are recorded, and a replay never brings back an earlier value. It is no call in the
+   * journal, so a deploy can add or remove it. Inside a transaction, it takes effect only if that commits.
+   * @throws PAYLOAD_INVALID if the value cannot be stored, or does not fit the saga's option `progress`
+   * @example
+   * ```ts
+   * s.report({ stage: 'awaiting approval' })
+   * ```
+   */
+  report(progress: Progress): void
+  /**
    * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
    * false only if the saga has already passed this point with the old code. Keep the old code until
    * `check-upgrade` shows that no saga needs it. If the change has already run without a patch, pass `options`.
@@ -425,8 +437,11 @@ interface Common<Self, Signals extends SignalSchemas> {
 }
 
 /** The context before the pivot, while the saga can still compensate. */
-export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
-  extends Common<SagaContext<Tx, Signals>, Signals> {
+export interface SagaContext<
+  Tx = OwnTransaction,
+  Signals extends SignalSchemas = SignalSchemas,
+  Progress = unknown,
+> extends Common<SagaContext<Tx, Signals, Progress>, Signals, Progress> {
   /**
    * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`,
    * so that the called service can detect duplicates. Returns the stored result, on the first run as on a
@@ -567,12 +582,15 @@ export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas 
     name: string,
     work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
-  ): Promise<ForwardContext<Tx, Signals> & { readonly result: Stored<Result> }>
+  ): Promise<ForwardContext<Tx, Signals, Progress> & { readonly result: Stored<Result> }>
 }
 
 /** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
-export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
-  extends Common<ForwardContext<Tx, Signals>, Signals> {
+export interface ForwardContext<
+  Tx = OwnTransaction,
+  Signals extends SignalSchemas = SignalSchemas,
+  Progress = unknown,
+> extends Common<ForwardContext<Tx, Signals, Progress>, Signals, Progress> {
   /**
    * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `idempotencyKey`,
    * and returns its stored result.

@@ -5,8 +5,31 @@ import type { AnyTransaction } from '../../store/store.ts'
 import type { WorkState } from '../rows/states.ts'
 import type { SignalSchemas } from './definition.ts'
 
+interface HasProgress<Progress> {
+  /**
+   * Waits until the latest value that the job or saga has passed to `report` satisfies `until`, and returns it. A value
+   * that is soon replaced can be missed, so let `until` accept the later stages too.
+   * @throws the errors of `result` if the work ends or is stuck without such a value, or WORK_STATE if it completes
+   * @example
+   * ```ts
+   * await checkout.get(`checkout-${order.id}`).progress({ until: (stage) => stage !== 'opening' })
+   * ```
+   */
+  progress(options: {
+    until(progress: Progress): boolean
+    /** Aborts the wait. The work keeps running. Default: none. */
+    readonly signal?: AbortSignal
+  }): Promise<Progress>
+  /**
+   * Returns the latest value that the job or saga has passed to `report`, or undefined if there is none.
+   * @throws WORK_NOT_FOUND if the work does not exist, or DATA_ERASED
+   */
+  progress(): Promise<Progress | undefined>
+}
+
 /** Refers to a job by its id, and works from any process. */
-export interface JobHandle<Output = unknown, Tx = AnyTransaction> {
+export interface JobHandle<Output = unknown, Tx = AnyTransaction, Progress = unknown>
+  extends HasProgress<Progress> {
   /** The id of the job. */
   readonly id: string
   /**
@@ -63,7 +86,8 @@ export interface SagaHandle<
   Output = unknown,
   Tx = AnyTransaction,
   Signals extends SignalSchemas = SignalSchemas,
-> {
+  Progress = unknown,
+> extends HasProgress<Progress> {
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.

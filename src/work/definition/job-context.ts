@@ -4,7 +4,7 @@ import type { OwnTransaction, TransactionOptions } from '../../store/store.ts'
 import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
 
 /** The second argument of a job's function, and of its `onFailure`. */
-export interface JobContext<Tx = OwnTransaction> {
+export interface JobContext<Tx = OwnTransaction, Progress = unknown> {
   /** The id of the job. */
   readonly id: string
   /**
@@ -22,6 +22,16 @@ export interface JobContext<Tx = OwnTransaction> {
    * lease. If the job has used `signal` and returns after the abort, the attempt is treated as failed.
    */
   readonly signal: AbortSignal
+  /**
+   * Stores a value, such as the number of rows done, which the job's handle reads with `progress`. It returns at once,
+   * and the worker's next commit writes the latest value. Inside a transaction, it takes effect only if that commits.
+   * @throws PAYLOAD_INVALID if the value cannot be stored, or does not fit the job's option `progress`
+   * @example
+   * ```ts
+   * hf.job('import', (rows: string[], { report }) => report({ done: 0, total: rows.length }))
+   * ```
+   */
+  report(this: void, progress: Progress): void
   /**
    * Runs `work` in a transaction that commits once per job and `name`, and returns its result as it was stored: see
    * `Stored`. Later attempts get that result without running `work`, even after an operator's retry. The order of the

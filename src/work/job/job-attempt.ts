@@ -32,6 +32,7 @@ import { judgeReturn } from '../attempts/application-function.ts'
 import { type AttemptContext, type RunningStep, runningStep } from '../attempts/single-attempt.ts'
 import type { JobContext, JobTransactionOptions } from '../definition/job-context.ts'
 import { CallRefused } from '../journal/journal-statements.ts'
+import { reportInAttempt } from '../journal/progress.ts'
 import { commitWithRow } from '../replay/commit-with-row.ts'
 import { type Begin, withSimulatedCrashes } from '../replay/simulated-crashes.ts'
 import type { WorkRun } from '../replay/work-run.ts'
@@ -63,6 +64,7 @@ export function runJobAttempt(
   work: (context: JobContext<unknown>) => unknown,
 ): Promise<unknown> {
   const transactions = new JobTransactions(run, call, attempt)
+  const running = runningStep.get() as RunningStep
   const begin: Begin = (name, inner, options) => transactions.begin(name, inner, options)
   return judgeReturn(attempt, async (readSignal) => {
     const callWith = (transaction: Begin) =>
@@ -76,6 +78,7 @@ export function runJobAttempt(
         get signal() {
           return readSignal()
         },
+        report: (value) => reportInAttempt(run, running, value),
         transaction: transaction as JobContext<unknown>['transaction'],
       })
     // Wait for the transactions that a failed attempt has left open. This attempt may read what they write,

@@ -207,6 +207,8 @@ export interface WorkRow {
   readonly interruptions: number
   /** The time since which the item's journal has not matched the code of the runners, or null. */
   readonly mismatchedAtMs: number | null
+  /** The order of the stored report, or 0 if there is none. See journal/progress.ts. */
+  readonly progressOrder: number
   readonly priority: number
   readonly startedAtMs: number
   /** The time of the latest claim. For an item that its runner has started, this is the time of its start. */

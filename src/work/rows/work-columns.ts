@@ -7,6 +7,7 @@ export interface StoredItem {
   readonly incarnation: unknown
   readonly name: string
   readonly kind: string
+  readonly progress_order: unknown
   readonly has_compensation: unknown
   readonly epoch: string | number | bigint
   readonly crashes: unknown
@@ -26,7 +27,8 @@ export interface StoredItem {
 
 export const WORK_COLUMNS = sql.raw(
   'id, incarnation, name, kind, epoch, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, ' +
-    'claimed_at_ms, deadline_at_ms, parent_id, input, input_check, retry_id, context, trace, has_compensation',
+    'claimed_at_ms, deadline_at_ms, parent_id, input, input_check, retry_id, context, trace, has_compensation, ' +
+    'progress_order',
 )
 
 export function toWorkRow(row: StoredItem): WorkRow {
@@ -40,6 +42,7 @@ export function toWorkRow(row: StoredItem): WorkRow {
     crashes: Number(row.crashes),
     interruptions: Number(row.interruptions),
     mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),
+    progressOrder: Number(row.progress_order),
     priority: Number(row.priority),
     startedAtMs: Number(row.started_at_ms),
     claimedAtMs: row.claimed_at_ms === null ? null : Number(row.claimed_at_ms),

@@ -588,6 +588,7 @@ function rowOf(item: NewItem): WorkRow {
   const fixed = {
     crashes: 0,
     interruptions: 0,
+    progressOrder: 0,
     mismatchedAtMs: null,
   } as const
   return {

@@ -3,7 +3,9 @@ import { toUuid } from '../../core/text/uuid.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import { runAsReplayed } from '../../store/transaction/enclosing-scope.ts'
+import { runningStep } from '../attempts/single-attempt.ts'
 import type { ForwardContext, PatchOptions, SagaCode, SagaContext } from '../definition/definition.ts'
+import { reportBetweenCalls, reportInAttempt } from '../journal/progress.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { callAll, callRace } from './branches.ts'
 import { callChild } from './child.ts'
@@ -41,9 +43,16 @@ const CALLS = {
 const VALUES: Record<string, (branch: BranchPosition, ...given: never[]) => unknown> = {
   patched: (branch: BranchPosition, id: string, options?: unknown) =>
     branch.patched(id, resolveOptions('s.patched', Patch, options)),
+  report,
   now: (branch: BranchPosition) => branch.lastMs,
   random: (branch: BranchPosition) => branch.draw('random').readUIntBE(0, 6) / 2 ** 48,
   id: (branch: BranchPosition) => toUuid(branch.draw('id')),
+}
+
+function report({ run }: BranchPosition, value: unknown): void {
+  const attempt = runningStep.get()
+  if (attempt?.run === run) reportInAttempt(run, attempt, value)
+  else reportBetweenCalls(run, value)
 }
 
 /** Calls the code of a saga. */

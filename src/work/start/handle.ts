@@ -4,7 +4,8 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { hashToUuid } from '../../core/text/uuid.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
-import { abortSignal, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { abortSignal, functionOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { seedsIn } from '../../primitives/idempotency/cause.ts'
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
@@ -22,9 +23,14 @@ import type { WorkState } from '../rows/states.ts'
 import { encodeWorkValue } from '../rows/value.ts'
 import { checkSignal } from './declared-signals.ts'
 import type { Started } from './insert-starts.ts'
-import { awaitResult } from './results.ts'
+import { readProgress } from './read-progress.ts'
+import { awaitResult, REACHED } from './results.ts'
 
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
+const ProgressOptions = v.object({
+  ...ResultOptions.entries,
+  until: v.optional(functionOf<(progress: unknown) => boolean>()),
+})
 const SignalOptions = v.object({ id: v.optional(storedName(400)) })
 
 /**
@@ -73,20 +79,35 @@ export function workHandle<Output>(
     return isHoldfast(given) ? inNewTransaction(given) : callIn(given, { subject, store }, apply)
   }
 
+  function awaitEnd(signal: AbortSignal | undefined, isReached?: (progress: string) => boolean) {
+    return awaitResult(store, id, signal, isReached ? { ...expected, isReached } : expected).catch(
+      (error: unknown) => {
+        throw isHoldfastError(error, 'WORK_NOT_FOUND') ? new HoldfastError('WORK_NOT_FOUND', missing) : error
+      },
+    )
+  }
+
   return {
     id,
     async result(options = {}) {
       const { signal } = resolveOptions(`${kind}.result`, ResultOptions, options)
       throwIfAborted(signal)
-      return outputOrThrow<Output>(
-        id,
-        await awaitResult(store, id, signal, expected).catch((error: unknown) => {
-          throw isHoldfastError(error, 'WORK_NOT_FOUND')
-            ? new HoldfastError('WORK_NOT_FOUND', missing)
-            : error
-        }),
-        kind,
-      )
+      return outputOrThrow<Output>(id, await awaitEnd(signal), kind)
+    },
+    async progress(options: unknown = {}) {
+      const { until, signal } = resolveOptions(`${kind}.progress`, ProgressOptions, options)
+      throwIfAborted(signal)
+      if (until === undefined) return readProgress(store, id, of)
+      let latest: unknown
+      const end = await awaitEnd(signal, (text) => {
+        latest = decodeResult(text)
+        return until(latest)
+      })
+      if (end === REACHED) return latest
+      outputOrThrow(id, { ...end, output: null }, kind)
+      throw new HoldfastError('WORK_STATE', {
+        reason: `${kind} "${id}" has completed without the awaited progress`,
+      })
     },
     state(tx?: AnyTransaction) {
       const select = sql`

@@ -1,4 +1,4 @@
-/** Waits for items to end. All callers on one store share one poll. */
+/** Waits for items to end, or to report some progress. All callers on one store share one poll. */
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { after } from '../../core/time/timer.ts'
@@ -32,6 +32,11 @@ interface Expected {
    * a failover has lost the start together with the order number from which its id was made.
    */
   readonly startedIncarnation?: number | undefined
+  /**
+   * Set if the caller waits for progress. Each poll passes it the item's latest report, if there is one. If it returns
+   * true, the wait ends with `REACHED`.
+   */
+  readonly isReached?: (progress: string) => boolean
 }
 
 interface Caller extends Expected {
@@ -42,6 +47,9 @@ interface Caller extends Expected {
   resolve(end: WorkEnd): void
   reject(error: unknown): void
 }
+
+/** Ends a wait whose `isReached` has returned true, whatever the item's state. */
+export const REACHED: WorkEnd = { state: 'completed', output: null, reason: null }
 
 const polls = new WeakMap<Store, ResultPoll>()
 
@@ -104,8 +112,12 @@ function pollOf(store: Store): ResultPoll {
  */
 export function announceResult(store: Store, { id, incarnation }: WorkRow, end: WorkEnd): void {
   for (const caller of polls.get(store)?.callers.get(id) ?? [])
-    if (caller.expectedName === undefined && (caller.incarnation ?? incarnation) === incarnation)
-      caller.resolve(end)
+    if (!needsPoll(caller) && (caller.incarnation ?? incarnation) === incarnation) caller.resolve(end)
+}
+
+/** True if the caller needs more from the item's row than a runner in this process can tell it. */
+function needsPoll({ expectedName, isReached }: Expected): boolean {
+  return (expectedName ?? isReached) !== undefined
 }
 
 function isExpected(
@@ -114,6 +126,24 @@ function isExpected(
 ): boolean {
   const { expectedName = row.name, startedIncarnation = Number(row.incarnation) } = expected
   return row.name === expectedName && Number(row.incarnation) === startedIncarnation
+}
+
+interface PolledRow extends WorkEnd {
+  readonly id: string
+  readonly name: string
+  readonly incarnation: unknown
+  readonly progress?: string | null
+}
+
+/** Ends the caller's wait if the item's progress is what it waits for, or if its condition throws. */
+function endsAtProgress(caller: Caller, { progress }: PolledRow): boolean {
+  try {
+    if (typeof progress !== 'string' || !caller.isReached?.(progress)) return false
+    caller.resolve(REACHED)
+  } catch (error) {
+    caller.reject(error)
+  }
+  return true
 }
 
 class ResultPoll {
@@ -160,7 +190,7 @@ class ResultPoll {
   }
 
   #isLocal(id: string): boolean {
-    for (const { expectedName } of this.callers.get(id) ?? []) if (expectedName !== undefined) return false
+    for (const caller of this.callers.get(id) ?? []) if (needsPoll(caller)) return false
     for (const runner of runnersOf(this.#store)) if (runner.has(id)) return true
     return false
   }
@@ -188,21 +218,21 @@ class ResultPoll {
     const store = this.#store
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
+      const progress = asked.some(({ caller }) => caller.isReached) ? sql`, progress` : sql``
       const select = sql`
-        select id, name, incarnation, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
+        select
+          id, name, incarnation, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason${progress}
         from ${store.table('work')}
         where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`
       const urgent = asked.some(({ caller }) => caller.holdsConnection)
-      const rows = await store.autocommit<WorkEnd & { id: string; name: string; incarnation: unknown }>(
-        select,
-        { readOnly: true, urgent },
-      )
+      const rows = await store.autocommit<PolledRow>(select, { readOnly: true, urgent })
       this.#outageStartMs = undefined
       const found = new Map(rows.map((row) => [row.id, row]))
       for (const { id, caller } of asked) {
         const row = found.get(id)
         if (row === undefined || !isExpected(caller, row))
           caller.reject(new HoldfastError('WORK_NOT_FOUND', { id }))
+        else if (endsAtProgress(caller, row)) continue
         else if (!isInFlight(row.state)) caller.resolve(row)
         else {
           caller.expectedName = undefined

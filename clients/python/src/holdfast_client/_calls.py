@@ -37,6 +37,7 @@ class Work:
     """A job or a saga. Completed work has `output`. Failed, cancelled or stuck work has `message`.
 
     If a step caused the saga to fail, `step` is its name. A refusal also has `reason` and `details`.
+    `progress` is the latest value that the work has reported, or None.
     """
 
     id: str
@@ -50,6 +51,7 @@ class Work:
     step: str | None
     reason: str | None
     details: dict[str, Any]
+    progress: Any = None
 
 
 class DecodedId(NamedTuple):
@@ -181,7 +183,10 @@ class Calls:
         )
         work = await self.call("readWork", id=id, waitTimeoutMs=wait_timeout_ms)
         output, details = json.loads(work.outputJson or "null"), json.loads(work.detailsJson or "{}")
-        return Work(work.id, work.name, work.state, output, work.message, work.step, work.reason, details)
+        progress = json.loads(work.progressJson or "null")
+        return Work(
+            work.id, work.name, work.state, output, work.message, work.step, work.reason, details, progress
+        )
 
     async def signal_saga(
         self, id: str | UUID, name: str, payload: Payload = None, *, signal_id: str | UUID | None = None

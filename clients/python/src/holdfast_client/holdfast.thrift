@@ -82,6 +82,8 @@ struct Work {
   /** Set if that step was refused. */
   7: optional string reason
   8: optional string detailsJson
+  /** The latest value that the work has reported, if any. */
+  9: optional string progressJson
 }
 
 struct IdParts { 1: required i32 instance, 2: required i64 sequence }

@@ -90,6 +90,11 @@ function Details({ item }: { item: WorkDetailsView }) {
               <Payload content={item.input} />
             </Panel>
           )}
+          {item.progress && (
+            <Panel title="Progress">
+              <Payload content={item.progress} />
+            </Panel>
+          )}
           {item.output && (
             <Panel title="Output">
               <Payload content={item.output} />

@@ -50,6 +50,8 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
       phase = 'forward',
       ${setWoken(tx.store)},
       output = null,
+      progress = null,
+      progress_order = null,
       reason = null,
       cause = null,
       waits_for = null,
