@@ -334,6 +334,11 @@ type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<inf
 interface Common<Self, Signals extends SignalSchemas, Progress> {
   readonly sagaId: string
   /**
+   * If a schedule has started the saga, the time of its tick, however late the run is. For a run that an operator has
+   * requested, the time of that request. Otherwise undefined.
+   */
+  readonly tick: Date | undefined
+  /**
    * Returns the end time of the latest call, in milliseconds since 1970. Replays see the same time.
    * @example
    * ```ts

@@ -18,6 +18,11 @@ export interface JobContext<Tx = OwnTransaction, Progress = unknown> {
    */
   readonly startedAt: Date
   /**
+   * If a schedule has started the job, the time of its tick, however late the run is. For a run that an operator has
+   * requested, the time of that request. Otherwise undefined.
+   */
+  readonly tick: Date | undefined
+  /**
    * Aborts when the attempt times out, the job is cancelled or abandoned, or the worker stops or loses its
    * lease. If the job has used `signal` and returns after the abort, the attempt is treated as failed.
    */

@@ -39,6 +39,7 @@ import type { WorkRun } from '../replay/work-run.ts'
 import { REFUSED_CALL } from '../rows/conditions.ts'
 import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
+import { tickOf } from '../schedules/schedule-rows.ts'
 
 const NAME_MAX = 400
 
@@ -75,6 +76,7 @@ export function runJobAttempt(
         },
         attempt: attempt.attempt,
         startedAt: new Date(run.row.startedAtMs),
+        tick: tickOf(run.row),
         get signal() {
           return readSignal()
         },

@@ -7,6 +7,7 @@ import { runningStep } from '../attempts/single-attempt.ts'
 import type { ForwardContext, PatchOptions, SagaCode, SagaContext } from '../definition/definition.ts'
 import { reportBetweenCalls, reportInAttempt } from '../journal/progress.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
+import { tickOf } from '../schedules/schedule-rows.ts'
 import { callAll, callRace } from './branches.ts'
 import { callChild } from './child.ts'
 import { callMessage } from './message.ts'
@@ -65,7 +66,7 @@ export async function callSaga(root: BranchPosition, code: SagaCode): Promise<un
  * Builds the `s` argument of a saga's code. See definition.ts for the types and guarantees of its methods.
  */
 function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
-  const context: Record<string, unknown> = { sagaId: branch.run.id }
+  const context: Record<string, unknown> = { sagaId: branch.run.id, tick: tickOf(branch.run.row) }
   for (const [method, call] of Object.entries(CALLS))
     context[method] = (...given: never[]) => {
       branch.run.sagaCalls.made.push({ path: branch.path, method, given })

@@ -12,6 +12,7 @@ import { isKindPaused } from '../rows/can-run.ts'
 import { IS_ARMED, IS_IN_FLIGHT } from '../rows/conditions.ts'
 import { currentState } from '../rows/current-state.ts'
 import { liveRunnersFrom } from '../rows/holders.ts'
+import { TICK_PRIORITY, type WorkRow } from '../rows/rows.ts'
 import { isInFlight, type WorkState } from '../rows/states.ts'
 import { nextTick } from './ticks.ts'
 
@@ -66,6 +67,13 @@ export function runIdOf(name: string, tick: Date): string {
 export function parseRunId(id: string): { readonly name: string; readonly atMs: number } | undefined {
   const [, name, tick = ''] = /^(.*)@([\d-]+T[\d:.]+Z)$/s.exec(id) ?? []
   return name === undefined ? undefined : { name, atMs: Date.parse(tick) }
+}
+
+/** Returns the tick for which a schedule has started this item, or undefined if no schedule has. */
+export function tickOf({ id, name, priority }: Pick<WorkRow, 'id' | 'name' | 'priority'>): Date | undefined {
+  const run = id.endsWith('Z') ? parseRunId(id) : undefined
+  const isRun = run !== undefined && (priority === TICK_PRIORITY || run.name.startsWith(`${name}/`))
+  return isRun ? new Date(run.atMs) : undefined
 }
 
 /**
