@@ -241,6 +241,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       result: [options()],
       state: NOTHING,
+      progress: [options()],
       cancel: [must(tx, 'left out')],
       signal: [must('n'), anything(), options()],
     },
@@ -383,6 +384,7 @@ const SUBJECTS: readonly Subject[] = [
       receive: step([], options()),
       sleep: NO_OPTIONS,
       patched: NO_OPTIONS,
+      report: NO_OPTIONS,
       all: NO_OPTIONS,
       race: NO_OPTIONS,
       now: NOTHING,

@@ -61,7 +61,6 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   for (const statement of [
     `create table hooks as select '${url}' as url, '' as last_error`,
-    'create table imports (id text primary key, done integer)',
     'create table pages (text text)',
     'create table users (name text, digest text)',
     'create table invoices (job_id text)',
@@ -110,7 +109,7 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     'mailed bob at attempt 2',
   ])
 
-  await importPages.start(hf, [
+  const imported = await importPages.start(hf, [
     { id: 'a', text: 'one' },
     { id: 'b', text: 'two' },
   ])
@@ -120,6 +119,7 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     [{ text: 'one' }, { text: 'two' }],
     25,
   ])
+  expect(await jobs.progressOf(imported.id)).toEqual({ done: 2, total: 2 })
 
   await fresh.query("insert into invitations values ('ada')")
   await jobs.invite.start(hf, ['ada', 'bob'])
