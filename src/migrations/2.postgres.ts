@@ -125,7 +125,8 @@ end $holdfast$`,
   /**
    * `is_provisional` is 1 if a message was inserted while the application's own transaction went on. That transaction may
    * then wait for a row lock, and overwrite what a later publisher has written. So if such a publisher has committed first,
-   * the trigger gives the message a new number, at the commit.
+   * the trigger gives the message a new number, at the commit. The transaction's later messages then get new numbers too, so
+   * that they stay behind it.
    *
    * Stricter isolation levels reject that overwrite, and the trigger's reads would only cause conflicts there.
    */
@@ -134,13 +135,14 @@ end $holdfast$`,
 language plpgsql security definer set search_path = pg_catalog, pg_temp
 set enable_seqscan = off set enable_bitmapscan = off as $holdfast$
 begin
-  if exists (
+  if current_setting('holdfast.is_renumbering', true) = 'on' or exists (
     select from @schema@."holdfast_outbox"
     where name = new.name and partition_no = new.partition_no and sequence > new.sequence
   ) or exists (
     select from @schema@."holdfast_outbox_parked"
     where partition_no = new.partition_no and sequence > new.sequence
   ) then
+    perform set_config('holdfast.is_renumbering', 'on', true);
     update @schema@."holdfast_outbox"
     set sequence = default, published_at_ms = default
     where name = new.name and partition_no = new.partition_no and sequence = new.sequence;

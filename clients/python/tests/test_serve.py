@@ -366,7 +366,7 @@ def test_delivers_events_in_order_with_retries_and_dead_letters(shop):
     assert listed.count("no such dish") >= 2 and listed.count("the log of the service") >= 2
     assert "hunter2" not in listed
 
-    retry = [*CLI, "dead-letters", "retry", "--all", "--store", f"sqlite:{shop.file}"]
+    retry = [*CLI, "dead-letters", "retry", "--all", "--accept-risk", "--store", f"sqlite:{shop.file}"]
     subprocess.run(retry, check=True, capture_output=True)
     until(lambda: all(shop.attempts[name, "own invalid"] == 2 for name in NAMES))
     assert len(shop.keys) == len({key for *_, key in shop.keys}) == 2 * 2 * len(sent)
