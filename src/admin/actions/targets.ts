@@ -99,7 +99,7 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
   }
 }
 
-const OVERTAKEN = 'newer messages of its key have been handled, and a retry may overwrite their results'
+const OVERTAKEN = 'newer messages of its key have overtaken it, and a retry may overwrite their results'
 
 function deadLetters(
   context: Context,

@@ -3,6 +3,7 @@ import { deferred } from '../../../core/time/deferred.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../../primitives/worker/background.ts'
+import { DeadKeys } from './dead-keys.ts'
 import type { OutboxRowIdentity } from './relay-statements.ts'
 import type { BatchLimit } from './unanswered-publishes.ts'
 
@@ -36,6 +37,7 @@ export class RelayPartition implements LeasedPart {
   readonly ready: Route
   /** The state of retries. It is separate from `ready`, so that a slow retry does not delay new messages. */
   readonly parked: Route
+  readonly deadKeys: DeadKeys
   /** True if the partition may have unread messages. */
   dirty = true
   /** Published messages that wait to be deleted. */
@@ -53,6 +55,7 @@ export class RelayPartition implements LeasedPart {
   constructor(lease: HeldLease, life: Life) {
     this.id = Number(lease.name)
     this.lease = lease
+    this.deadKeys = new DeadKeys(this.id)
     this.signal = linkSignals(lease.signal, life.aborting).signal
     this.ready = createRoute(life)
     this.parked = createRoute(life)

@@ -87,7 +87,7 @@ export class RelayPublisher {
         const behind = rowsBehind(rows, attempt)
         if (failures.length + behind.length === 0 || !partition.lease.isHeld()) return
         const at = { name: context.outbox, partition: partition.id, signal: partition.signal }
-        await this.#report(await park(context.store, at, { failures, behind }))
+        await this.#report(partition, await park(context.store, at, { failures, behind }))
       } finally {
         this.inFlight -= rows.length - stored.length
         this.largeBytes -= large
@@ -110,7 +110,7 @@ export class RelayPublisher {
       const whole = (await orAbort(Promise.all(reads), at.signal)).flat()
       const attempt = await this.#attempt(partition, partition.parked, whole)
       if (!partition.lease.isHeld()) return
-      await this.#report(await storeRetry(store, at, { keyQueues, ...attempt }))
+      await this.#report(partition, await storeRetry(store, at, { keyQueues, ...attempt }))
       hasAdvanced = attempt.stored.length > 0 || attempt.failures.some(({ fate }) => fate === 'dead-letter')
     })
     return hasAdvanced
@@ -133,7 +133,8 @@ export class RelayPublisher {
   }
 
   /** Logs and counts the failures. Ignores failures that did not count as an attempt. */
-  async #report(failures: readonly PublishFailure[]): Promise<void> {
+  async #report(partition: RelayPartition, failures: readonly PublishFailure[]): Promise<void> {
+    if (failures.some(({ fate }) => fate === 'dead-letter')) partition.deadKeys.forget()
     await failpoint('outbox.relay.failures.recorded')
     const { counts, life } = this.#context
     for (const { row, error, fate, attempts } of failures) {
@@ -175,6 +176,7 @@ export class RelayPublisher {
     const rows = limitBatch(route, given)
     let results: readonly PublishResult[]
     try {
+      await orAbort(partition.deadKeys.overtake(context.store, context.outbox, rows), partition.signal)
       results = await this.#publish(partition, route, rows)
       if (!Array.isArray(results)) throw new TypeError('the broker did not return a list of results')
       await failpoint('outbox.relay.published')

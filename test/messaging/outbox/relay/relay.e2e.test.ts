@@ -9,6 +9,7 @@ import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { deadLetters } from '../../dead-letters/dead-letters.ts'
 import { relayAll } from '../../idle.ts'
@@ -83,6 +84,20 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     )
     expect(seen).toEqual(['0', '1', '2'])
     expect(await countRows(store, 'dead_letter')).toBe(1)
+  })
+
+  it('marks a dead letter as overtaken once it sends a later message of its key, also after a restart', async () => {
+    const outbox = createOutbox(store)
+    const refuse = ({ payload }: Message) => {
+      if (payload === '0') throw new HoldfastError('MESSAGE_INVALID', { reason: 'never' })
+    }
+    await publish(outbox, [...[...'abc'].map((key) => ({ key, payload: 0 })), { key: 'a', payload: 1 }])
+    await drain(outbox, refuse)
+    await publish(outbox, [{ key: 'b', payload: 1 }])
+    await drain(outbox, refuse)
+    const overtaken = await store.read(sql`
+      select message_key from ${store.table('dead_letter')} where is_overtaken = 1 order by message_key`)
+    expect(overtaken).toEqual([{ message_key: 'a' }, { message_key: 'b' }])
   })
 
   it('is woken by a commit of its own process, long before the next poll', async () => {
