@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
+import { isTooDeep, nestingError } from '../core/validation/nesting.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import {
   type BrokerRecord,
@@ -105,6 +106,7 @@ export class TopicFormat {
         payload: new EncodedPayload(`${head}${json}}`, order),
       }
     }
+    if (isTooDeep(data)) throw nestingError(subject)
     const output = yield* wait(checkSchema(subject, schema, data))
     const key = this.#keyOf(output)
     const reduced = yield* stripFields(subject, schema, data, output)

@@ -327,6 +327,21 @@ def test_rejects_a_payload_that_json_would_change(value):
 
 
 @on("plain-sqlite3")
+def test_publishes_a_payload_of_500_levels_and_no_deeper_one(stack):
+    def nested(levels):
+        value = None
+        for _ in range(levels):
+            value = [value]
+        return value
+
+    with stack.transaction() as db:
+        publish(db, "t", "e", nested(500), key="k")
+        for levels in (501, 100_000):
+            with raises("PAYLOAD_INVALID", "more than 500 levels"):
+                publish(db, "t", "e", nested(levels), key="k")
+
+
+@on("plain-sqlite3")
 def test_publishes_uuids_decimals_and_dates_as_strings(stack):
     id, berlin = uuid.UUID(int=255), timezone(timedelta(hours=2))
     written = [

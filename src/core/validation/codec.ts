@@ -16,7 +16,9 @@ import { errorText } from '../errors/error-text.ts'
 import { HoldfastError } from '../errors/errors.ts'
 import { describeLive, harmlessFields, isHttpResponse, isLive } from '../errors/not-data.ts'
 import { isError } from '../errors/thrown.ts'
+import { namedKeysOf } from './array-properties.ts'
 import { pathOfMember } from './json.ts'
+import { NESTING_MAX, nestingError } from './nesting.ts'
 
 /**
  * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map
@@ -53,7 +55,7 @@ const TAG = '$holdfast'
 /**
  * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult`
  * returns.
- * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, if the value contains an event emitter, or if a
+ * @throws PAYLOAD_INVALID if the text exceeds `maxBytes` or the limit on nesting, if the value contains an event emitter, or if a
  * getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
@@ -105,8 +107,8 @@ function encode(subject: string, value: unknown, maxBytes: number, purpose: Purp
       throw error
     }
     if (cause === TOO_LARGE) throw refusal(`the value has more than ${maxBytes} bytes as JSON`)
-    const problem = cause instanceof RangeError ? 'is nested too deeply' : 'threw an error when it was read'
-    throw refusal(`the value ${problem}`, { cause })
+    if (cause === TOO_DEEP) throw nestingError(subject)
+    throw refusal('the value threw an error when it was read', { cause })
   }
   const bytes = Buffer.byteLength(text)
   if (bytes > maxBytes) throw refusal(`the value has ${bytes} bytes as JSON; the limit is ${maxBytes}`)
@@ -179,6 +181,7 @@ class Unfit extends Error {
 }
 
 const TOO_LARGE = Symbol('too large')
+const TOO_DEEP = Symbol('too deep')
 const CIRCULAR = Symbol('circular')
 
 function toJson(value: unknown, maxValues: number, purpose: Purpose): unknown {
@@ -215,6 +218,7 @@ class Encoder {
   readonly #usesReferences: boolean
   #purpose: Purpose
   #valuesLeft: number
+  #depth = 0
 
   constructor(maxValues: number, { purpose, usesReferences }: { purpose: Purpose; usesReferences: boolean }) {
     this.#purpose = purpose
@@ -238,7 +242,9 @@ class Encoder {
     if (isLive(value)) throw new Unfit(describeLive(value), { isLive: true })
     if (this.#isStrict) assertReadable(value)
     this.#seen.set(given, this.#seen.size)
+    if (++this.#depth > NESTING_MAX) throw TOO_DEEP
     const json = this.#container(value)
+    this.#depth -= 1
     if (!this.#usesReferences) this.#seen.delete(given)
     return json
   }
@@ -285,7 +291,10 @@ class Encoder {
   }
 
   #items(items: readonly unknown[]): unknown[] {
-    return Array.from(items, (item, index) => this.#member(index, item))
+    // An array that grows item by item would briefly need more than twice the memory.
+    const encoded = new Array<unknown>(items.length > this.#valuesLeft ? 0 : items.length)
+    for (let index = 0; index < items.length; index++) encoded[index] = this.#member(index, items[index])
+    return encoded
   }
 
   #entries(entries: readonly (readonly unknown[])[]): unknown[] {
@@ -335,8 +344,7 @@ function dataOfError(error: Error): object {
 }
 
 function namedEntries(list: unknown[]): [string, unknown][] {
-  const keys = Object.keys(list)
-  const names = keys.slice(keys.findLastIndex((key) => /^\d+$/.test(key)) + 1)
+  const names = namedKeysOf(list)
   // A result of postgres.js has `count` and `command` as non-enumerable properties.
   for (const name of ['count', 'command']) if (name in list && !names.includes(name)) names.push(name)
   return names.map((name): [string, unknown] => [name, Reflect.get(list, name)]).filter(([, v]) => isData(v))

@@ -1,6 +1,8 @@
 import { HoldfastError } from '../errors/errors.ts'
 import { describeLive, harmlessFields, isHttpResponse } from '../errors/not-data.ts'
 import { isError } from '../errors/thrown.ts'
+import { namedKeysOf } from './array-properties.ts'
+import { NESTING_MAX, TOO_DEEP } from './nesting.ts'
 
 /**
  * Encodes a payload as JSON text, and rejects values that JSON would lose or change.
@@ -13,6 +15,7 @@ import { isError } from '../errors/thrown.ts'
  * - `undefined` as the payload or as an array element
  * - arrays with named properties, class instances such as Map and Set, and circular references
  * - strings with NUL or unpaired surrogates
+ * - more than `NESTING_MAX` levels
  * - output longer than `limitBytes` in UTF-8
  *
  * @throws PAYLOAD_INVALID with the path of the rejected value
@@ -51,6 +54,9 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
 
   function checkObject(v: object, path: string): unknown {
     if (ancestors.has(v)) reject(path, 'the value contains itself')
+    // An object with `toJSON`, such as a date, is a level only if the result of that method is.
+    const levels = typeof (v as { toJSON?: unknown }).toJSON === 'function' ? NESTING_MAX + 1 : NESTING_MAX
+    if (ancestors.size >= levels) reject('$', TOO_DEEP)
     ancestors.add(v)
     try {
       checkDate(v, path)
@@ -73,9 +79,6 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
         if (member !== undefined) check(member, memberPath)
       }
       return v
-    } catch (error) {
-      if (error instanceof RangeError) reject('$', 'the value is nested too deeply')
-      throw error
     } finally {
       ancestors.delete(v)
     }
@@ -108,8 +111,7 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     if (Object.getOwnPropertySymbols(v).length > 0)
       reject(path, 'a property with a symbol key cannot be encoded as JSON')
     if (Array.isArray(v)) {
-      if (Object.keys(v).length > v.length)
-        reject(path, 'a named property of an array cannot be encoded as JSON')
+      if (namedKeysOf(v).length > 0) reject(path, 'a named property of an array cannot be encoded as JSON')
       return
     }
     const prototype = Object.getPrototypeOf(v)

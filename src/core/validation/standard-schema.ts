@@ -1,4 +1,5 @@
 import { HoldfastError, type PayloadIssue } from '../errors/errors.ts'
+import { isTooDeep, nestingError } from './nesting.ts'
 
 /**
  * Version 1 of the Standard Schema interface, which zod, valibot and arktype implement. It is copied here, as
@@ -49,8 +50,16 @@ export function checkSchema<Output>(
       issues: result.issues.map((issue) => new SchemaIssue(issue, value, beforeJson)),
     })
   }
-  const result = schema['~standard'].validate(value)
-  return result instanceof Promise ? result.then(unwrap) : unwrap(result)
+  // A recursive schema overflows the stack. Checking the depth of every value first would cost another pass.
+  const explain = (error: unknown): never => {
+    throw error instanceof RangeError && isTooDeep(value) ? nestingError(subject) : error
+  }
+  try {
+    const result = schema['~standard'].validate(value)
+    return result instanceof Promise ? result.then(unwrap, explain) : unwrap(result)
+  } catch (error) {
+    return explain(error)
+  }
 }
 
 class SchemaIssue implements PayloadIssue {

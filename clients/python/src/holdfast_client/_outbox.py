@@ -69,7 +69,9 @@ async def publish(
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
-    text = encode_payload(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
+    text = encode_payload(
+        f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes, has_envelope=True
+    )
     row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers, retention_ms))
     await begin_write(db, "publish", schema)
     if id is not None:

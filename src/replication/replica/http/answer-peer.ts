@@ -1,7 +1,7 @@
 import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
-import { PEER_MESSAGE_BYTES_MAX } from '../peer-link.ts'
+import { isTooLarge } from './message-size.ts'
 
 /**
  * Handles the POST request that `httpPeer` sends. An invalid request results in an error status, not in an
@@ -23,7 +23,7 @@ export async function handlePeerRequest(
     isText('body', body),
   )
   try {
-    if (body.length > PEER_MESSAGE_BYTES_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
+    if (isTooLarge(body)) return { status: 413, body: '{"error":"TOO_LONG"}' }
     return { status: 200, body: JSON.stringify(await replica.answer(JSON.parse(body))) }
   } catch (error) {
     const fallback = error instanceof SyntaxError ? 'PAYLOAD_INVALID' : 'INTERNAL'

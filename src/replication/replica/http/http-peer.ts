@@ -10,6 +10,7 @@ import {
 } from '../../../primitives/http/credentials.ts'
 import { type NoAnswerError, postJson } from '../../../primitives/http/post-json.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerLink } from '../peer-link.ts'
+import { isTooLarge } from './message-size.ts'
 
 const HttpPeerOptions = v.object({
   /** The address at which the peer's application calls `handlePeerRequest`. */
@@ -64,6 +65,7 @@ export function httpPeer(options: HttpPeerOptions): PeerLink {
       })
       if (status < 200 || status > 299)
         throw new Error(`the peer returned HTTP ${status}: ${withoutHeaders(text, headers).slice(0, 300)}`)
+      if (isTooLarge(text)) throw new Error("the peer's response has too many values")
       return JSON.parse(text)
     },
   }
