@@ -76,11 +76,11 @@ export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
 
 function version({ version }: SqliteFacts): DoctorFinding {
   const [major = 0, minor = 0] = version.split('.').map(Number)
-  if (major > 3 || minor >= 38) return ok('version', `SQLite ${version}`)
+  if (major > 3 || minor >= 43) return ok('version', `SQLite ${version}`)
   return problem(
     'version',
     `SQLite ${version}`,
-    'Holdfast needs 3.38 or later (the JSON operators): update the driver',
+    'Holdfast needs 3.43 or later (the function octet_length): update the driver',
   )
 }
 

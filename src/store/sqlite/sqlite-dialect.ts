@@ -5,7 +5,7 @@ import { NOW_MS } from '../sql/store-time.ts'
 
 const SERIAL = 'serializable: one transaction writes at a time, and each reads one snapshot'
 
-/** Needs WAL mode, and SQLite 3.38 or later for the JSON operators. */
+/** Needs WAL mode, and SQLite 3.43 or later for `octet_length`. */
 export const sqliteDialect: Dialect = {
   name: 'sqlite',
   quoteName,
