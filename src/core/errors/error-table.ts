@@ -872,6 +872,14 @@ const workErrors = {
     cause: 'The saga has made too many calls. It is stuck.',
     remedy: 'Run `holdfast sagas compensate`, and divide the work among child sagas.',
   },
+  SAGA_TOO_LARGE: {
+    outcome: 'not-applied',
+    message: (d: { readonly maxMebibytes: number }) =>
+      `the results of the saga's calls have passed the limit of ${d.maxMebibytes} MiB; store large data in a table, and return its id`,
+    cause: 'Each replay loads the results of all calls, and these have become too large. The saga is stuck.',
+    remedy:
+      'Return ids instead of large data. If your workers have enough memory, `holdfast sagas retry` lets this saga finish.',
+  },
   SAGA_STEP_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly step: string; readonly error: ErrorRecord }) =>

@@ -10,18 +10,22 @@
  * 1. Lock the limits, and then read their usage and the candidates. The lock must be a separate, earlier
  *    statement, because a statement takes its snapshot before it waits for a lock.
  * 2. Search key by key, if all candidates belong to keys that are at their limit.
- * 3. Mark the picked items as held, and then read their journals.
+ * 3. Mark the picked items as held.
  * 4. Count the claims towards their rates, and commit.
+ *
+ * Journals are read after the commit. A journal can exhaust the process's memory, and that crash counts against its item
+ * only if the claim has committed.
  */
 import { createHash } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { primaryReader } from '../../store/on-primary.ts'
 import { PLAN_BY_INDEX, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { markUnknown, readCalls } from '../rows/call-statements.ts'
 import { AWAITS_ITS_TURN } from '../rows/debounce.ts'
-import { type Holder, isCurrent } from '../rows/holders.ts'
+import { CRASHES_MAX, type Holder, isCurrent } from '../rows/holders.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { readSignals, type Signal } from '../rows/signals.ts'
 import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
@@ -70,11 +74,11 @@ interface ClaimOptions extends Capacity {
 }
 
 /** Claims the items that the scheduler picks, the most urgent first. */
-export function claimScheduled(store: Store, options: ClaimOptions): Promise<ClaimedItem[]> {
-  return store.transaction(
+export async function claimScheduled(store: Store, options: ClaimOptions): Promise<ClaimedItem[]> {
+  const rows = await store.transaction(
     async (tx) => {
-      const { picked, rows, journals } = await pickUnlocked(tx, options)
-      if (rows.length === 0) return []
+      const { picked, rows } = await pickUnlocked(tx, options)
+      if (rows.length === 0) return rows
       const ids = new Set(rows.map(({ id }) => id))
       const rated = picked.filter(({ id, isRated }) => isRated && ids.has(id))
       for (const definition of limitedOf(options))
@@ -84,10 +88,13 @@ export function claimScheduled(store: Store, options: ClaimOptions): Promise<Cla
           rated.flatMap(({ name, key }) => (name === definition.name ? key : [])),
         )
       await storeMissingKeyLimits(tx, picked, rows, options.known)
-      return withJournals(tx, rows, journals)
+      return rows
     },
     { isolation: 'read-committed', urgent: true, isPipelined: true },
   )
+  const query = <R extends object>(statement: Sql | string) =>
+    store.autocommit<R>(statement as Sql, { urgent: true, readOnly: !store.dialect.writableCte })
+  return withJournals(primaryReader({ store, query }), rows)
 }
 
 /**
@@ -132,9 +139,8 @@ async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
     options.reserve(picked.length)
     if (picked.length === 0) return { picked, rows: [] }
     await failpoint('work.picked')
-    const begun = picked.filter(({ hasBegun }) => hasBegun)
-    const [rows, journals] = await Promise.all([markHeld(tx, picked, options), readJournals(tx, begun)])
-    if (rows.length > 0 || picks === PICKS_MAX) return { picked, rows, journals }
+    const rows = await markHeld(tx, picked, options)
+    if (rows.length > 0 || picks === PICKS_MAX) return { picked, rows }
     locked.push(...picked)
   }
 }
@@ -356,38 +362,20 @@ export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
     returning ${WORK_COLUMNS}, ${hasJournal} as has_journal`
 }
 
-/** The calls and signals of items, by their `incarnation`. */
-type Journals = ReadonlyMap<number, Pick<ClaimedItem, 'calls' | 'signals'>>
-
 /**
- * Loads the calls and signals of the claimed items. Sends no statement if every item is either new or already
- * in `known`.
+ * Loads the calls and signals of the claimed items. Sends no statement if every item is new. Must run after the statement
+ * that claims the items, so that these reads see all writes of each item's previous holder.
  */
 export async function withJournals(
   tx: Pick<Transaction, 'store' | 'query'>,
   rows: readonly HeldRow[],
-  known?: Journals,
 ): Promise<ClaimedItem[]> {
-  const missing = rows.filter((row) => Number(row.has_journal) === 1 && !known?.has(Number(row.incarnation)))
-  const read = await readJournals(tx, missing)
+  const isLoaded = ({ has_journal, kind, crashes }: HeldRow) =>
+    Number(has_journal) === 1 && (kind === 'job' || Number(crashes) < CRASHES_MAX)
+  const wanted = rows.filter(isLoaded).map(({ incarnation }) => Number(incarnation))
+  const [calls, signals] = await Promise.all([readCalls(tx, wanted), readSignals(tx, wanted)])
   return rows.map((stored) => {
     const row = toWorkRow(stored)
-    const { calls = [], signals = [] } = known?.get(row.incarnation) ?? read.get(row.incarnation) ?? {}
-    return { row, calls, signals }
+    return { row, calls: calls.get(row.incarnation) ?? [], signals: signals.get(row.incarnation) ?? [] }
   })
-}
-
-/**
- * Must run after the statement that claims the items, so that these reads see all writes of each item's
- * previous holder.
- */
-async function readJournals(
-  tx: Pick<Transaction, 'store' | 'query'>,
-  items: readonly { readonly incarnation: unknown }[],
-): Promise<Journals> {
-  const incarnations = items.map(({ incarnation }) => Number(incarnation))
-  const [calls, signals] = await Promise.all([readCalls(tx, incarnations), readSignals(tx, incarnations)])
-  return new Map(
-    incarnations.map((one) => [one, { calls: calls.get(one) ?? [], signals: signals.get(one) ?? [] }]),
-  )
 }

@@ -19,6 +19,7 @@ import {
   selectSignals,
   toSignal,
 } from '../rows/signals.ts'
+import { fillsReadBudget, withinReadBudget } from '../rows/sizes.ts'
 
 /**
  * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. It omits the events
@@ -37,7 +38,7 @@ export function unreadFor({ table }: Store, owner: string): Sql {
     order by unread_in, number`
 }
 
-export const EVENTS_MAX = 200
+const EVENTS_MAX = 200
 
 /** Reads the oldest unread events of these kinds. They stay unread until `markRead`. */
 export async function readEvents(store: Store, kinds: readonly string[], owner: string): Promise<Signal[]> {
@@ -50,13 +51,18 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
         ${given}
         cross join ${table('work_signal')} as e
           on e.number in (select number from ${table('work_signal')} where ${oldest})`
-  return (
-    await store.read<SignalRow>(sql`
-      select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms, e.unread_in
-      from ${heads}
-      order by e.number
-      limit ${EVENTS_MAX}`)
-  ).map(toSignal)
+  const columns = sql`number, work_id, incarnation, name, id, payload, sent_at_ms, unread_in`
+  const events = sql`
+    select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms, e.unread_in
+    from ${heads}
+    order by e.number
+    limit ${EVENTS_MAX}`
+  return (await store.read<SignalRow>(withinReadBudget(events, columns, 'payload'))).map(toSignal)
+}
+
+/** True if `readEvents` may have left events out after these. */
+export function isFullRead(events: readonly Signal[]): boolean {
+  return events.length === EVENTS_MAX || fillsReadBudget(events.map(({ payload }) => payload))
 }
 
 /**

@@ -7,6 +7,7 @@ import { runningStep } from '../attempts/single-attempt.ts'
 import type { PatchOptions } from '../definition/definition.ts'
 import { type Drawn, seedOf } from '../rows/drawn-values.ts'
 import { type CallKind, type CallRow, STAGE } from '../rows/rows.ts'
+import { SAGA_MIB_MAX } from '../rows/sizes.ts'
 import { never } from './active-calls.ts'
 import { noteNotRun } from './calls-not-run.ts'
 import { LostReceives } from './lost-receives.ts'
@@ -201,6 +202,8 @@ export class BranchPosition {
     if (this.#isEnding || run.env.dry) return false
     if (run.calls.size >= CALLS_MAX)
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
+    else if (run.calls.hasGrownTooLarge)
+      run.stuck(new HoldfastError('SAGA_TOO_LARGE', { maxMebibytes: SAGA_MIB_MAX }), undefined)
     else if (kind === 'receive' && run.sagaCalls.receives?.has(name)) {
       const problem =
         'an earlier receive of this name is still waiting, for example after Promise.race, ' +

@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { CRASHES_MAX } from '../rows/holders.ts'
 import type { Reason } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
 import type { BranchPosition } from './branch-position.ts'
@@ -9,9 +10,6 @@ import type { CompensationCause } from './cancellation.ts'
 import { compensateRun, compensateUnknownCalls, confirmAll } from './compensate.ts'
 import { refuseOpenCalls } from './open-calls.ts'
 import type { WorkRun } from './work-run.ts'
-
-/** An item becomes stuck if its runner crashes this many times in a row while the item makes no progress. */
-const CRASHES_MAX = 6
 
 type Settled =
   | { readonly kind: 'returned'; readonly output: unknown }

@@ -1,5 +1,6 @@
 import { type KeptDraws, readKeptDraws } from '../rows/drawn-values.ts'
 import { type CallRow, markerRow, STAGE } from '../rows/rows.ts'
+import { SAGA_BYTES_MAX } from '../rows/sizes.ts'
 
 /** The in-memory copy of one item's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {
@@ -7,6 +8,9 @@ export class RecordedCalls {
   /** The positions of loaded calls that the replay has not reached yet. */
   readonly #unreplayed = new Set<string>()
   #lastOrder = 0
+  /** The size of all results. */
+  #bytes = 0
+  readonly #loadedBytes: number
   readonly keptDraws: readonly KeptDraws[]
 
   constructor(loaded: readonly CallRow[]) {
@@ -16,6 +20,7 @@ export class RecordedCalls {
       this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
       if (row.step !== '') this.#unreplayed.add(row.position)
     }
+    this.#loadedBytes = this.#bytes
   }
 
   [Symbol.iterator](): Iterator<CallRow> {
@@ -24,6 +29,14 @@ export class RecordedCalls {
 
   get size(): number {
     return this.#rows.size
+  }
+
+  /**
+   * True if the results have passed their limit during this run. A saga that was already larger when it was loaded may finish,
+   * because an earlier release has stored it, or an operator has retried it.
+   */
+  get hasGrownTooLarge(): boolean {
+    return this.#loadedBytes <= SAGA_BYTES_MAX && this.#bytes > SAGA_BYTES_MAX
   }
 
   get compensationDecision(): CallRow | undefined {
@@ -38,8 +51,10 @@ export class RecordedCalls {
   set(given: CallRow): CallRow {
     // Never lower `deliveryOrder`. A compensation in the background may write a copy of the row that it took
     // before the code received the outcome.
-    const deliveryOrder = this.#rows.get(given.position)?.deliveryOrder ?? 0
+    const { deliveryOrder = 0, result = null } = this.#rows.get(given.position) ?? {}
     const row = deliveryOrder > given.deliveryOrder ? { ...given, deliveryOrder } : given
+    if (row.result !== result)
+      this.#bytes += Buffer.byteLength(row.result ?? '') - Buffer.byteLength(result ?? '')
     this.#rows.set(row.position, row)
     return row
   }

@@ -10,6 +10,12 @@ import { inIndex } from './conditions.ts'
  */
 export const RUNNERS = 'work-runners/members'
 
+/**
+ * An item becomes stuck if its runner crashes this many times in a row while the item makes no progress. The journal of such a
+ * saga is not loaded, because it may be the cause.
+ */
+export const CRASHES_MAX = 6
+
 export interface Holder {
   readonly owner: string
   readonly leaseEpoch: bigint

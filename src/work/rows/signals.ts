@@ -14,6 +14,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { NOT_PARKED, TAKES_STARTS } from './conditions.ts'
 import { AWAITS_ITS_TURN } from './debounce.ts'
 import { NEVER_BEGUN, parseIdentity, STAGE, type WorkEnd, type WorkRow, workIdentity } from './rows.ts'
+import { mailboxIsFull, overfillsMailbox } from './sizes.ts'
 import { wakeRunner } from './wake-runners.ts'
 
 export interface Signal {
@@ -123,6 +124,7 @@ export function insertIfReceivable(
       and not ${compensates}
       and (not (${isCancelled} or ${isOverdue}) or ${isPastNoReturn(tx.store, item)})`,
     signal,
+    overfillsMailbox(tx.store, signal.payload),
   )
 }
 
@@ -136,6 +138,7 @@ async function insertOrFind(
   isChosen: Sql,
   isOpen: Sql,
   given: NewSignal,
+  isTooMuch = sql`1 = 0`,
 ): Promise<Delivery> {
   const item = tx.store.table('work')
   const signal = { id: randomUUID(), ...given }
@@ -156,16 +159,18 @@ async function insertOrFind(
       and c.input_hash = ${typeof signal.name === 'string' ? signalKey(signal.name, signal.id) : ''}
   )`
   for (;;) {
-    if ((await insertFor(tx, sql`${isChosen} and ${isOpen}`, signal)) > 0) return true
-    const [found] = await tx.query<{ reason: 'late' | 'duplicate' | null }>(sql`
+    if ((await insertFor(tx, sql`${isChosen} and ${isOpen} and not (${isTooMuch})`, signal)) > 0) return true
+    const [found] = await tx.query<{ reason: 'late' | 'duplicate' | 'full' | null }>(sql`
       select case
         when ${wasReceived} then 'duplicate'
         when (${isOpen}) is not true then 'late'
         when ${isDuplicate} then 'duplicate'
+        when ${isTooMuch} then 'full'
       end as reason
       from ${item}
       where ${isChosen}`)
     if (found === undefined) return 'missing'
+    if (found.reason === 'full') throw mailboxIsFull()
     if (found.reason !== null) return found.reason === 'duplicate'
   }
 }

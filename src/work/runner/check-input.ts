@@ -4,6 +4,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { WorkRun } from '../replay/work-run.ts'
+import { CRASHES_MAX } from '../rows/holders.ts'
 import { INPUT_CHECK, JOB_CALL, STAGE } from '../rows/rows.ts'
 import { isSameValue } from '../rows/value.ts'
 import { convertInput, withAddedFields } from '../start/input-schema.ts'
@@ -13,11 +14,11 @@ const TIMEOUT_MS = 60_000
 
 /**
  * True if the worker must apply its schema to the input before the item runs. A saga that has made a call is
- * not checked again, because its replay needs the same input to take the same path.
+ * not checked again, because its replay needs the same input to take the same path. Nor is one whose calls were not loaded.
  */
 export function needsInputCheck({ row, env, calls, isJob }: WorkRun): boolean {
   if (env.definition.options.schema === undefined || row.inputCheck !== INPUT_CHECK.applies) return false
-  return isJob || ![...calls].some(({ step }) => step !== '')
+  return isJob || (row.crashes < CRASHES_MAX && ![...calls].some(({ step }) => step !== ''))
 }
 
 /** Returns the input for the item's function, or else says why the schema rejects it. Never throws. */

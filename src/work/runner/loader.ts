@@ -9,7 +9,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { type ClaimedItem, claimOwn, claimScheduled } from '../claim/claim.ts'
 import { type Claimed, type ClaimPlan, ClaimPlanner } from '../claim/claim-planner.ts'
-import { EVENTS_MAX, logTooLate, markRead, readEvents } from '../claim/events.ts'
+import { isFullRead, logTooLate, markRead, readEvents } from '../claim/events.ts'
 import { markOverdue } from '../claim/overdue.ts'
 import {
   type DueKind,
@@ -347,7 +347,7 @@ export class WorkLoader {
     const delivered = [...byRun.values()].flat()
     const { count: marked, missed } = await markRead(store, holder, { delivered, others })
     await logTooLate(store, this.#parts.log, missed)
-    return marked > delivered.length || (marked > 0 && events.length === EVENTS_MAX)
+    return marked > delivered.length || (marked > 0 && isFullRead(events))
   }
 
   #claimScheduled(holder: Holder, due: readonly DueKind[], maxCount: number): Promise<ClaimedItem[]> {

@@ -26,6 +26,7 @@ import { runSteps } from '../../store/transaction/steps.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { encodeRefusedStart, type RefusedStart } from '../rows/refused-start.ts'
 import { incarnationOfRequest, type NewItem } from '../rows/rows.ts'
+import { fillsReadBudget, withinReadBudget } from '../rows/sizes.ts'
 import { newItem, prepareStart, type ResolvedStart, startManySteps, startSteps } from './start.ts'
 
 interface Route {
@@ -79,7 +80,8 @@ export async function startRequested(
     const isDone = definition.options.debounce === undefined && (await startTogether(route, open, signal))
     const failed = isDone ? undefined : await startSingly(route, definition, open, signal)
     if (failed !== undefined) failures.set(subjectOf(failed.row), failed.error)
-    hasMore = failed !== undefined || requests.length === BATCH_MAX
+    const isFull = requests.length === BATCH_MAX || fillsReadBudget(requests.map(({ json }) => json))
+    hasMore = failed !== undefined || isFull
   }
   for (const error of failures.values()) if (!isHoldfastError(error, 'LOCK_TIMEOUT')) throw error
 }
@@ -263,12 +265,14 @@ interface RequestRow
     Record<'requested_at_ms' | 'priority' | 'delay_ms' | 'total_timeout_ms', unknown> {}
 
 async function readRequests(store: Store, condition: Sql): Promise<StartRequest[]> {
-  const rows = await store.read<RequestRow>(sql`
-    select request_id, requested_at_ms, name, id, input, trace, priority, delay_ms, total_timeout_ms
+  const columns = sql`number, request_id, requested_at_ms, name, id, input, trace, priority, delay_ms, total_timeout_ms`
+  const oldest = sql`
+    select ${columns}
     from ${store.table('work_request')}
     where ${condition}
     order by number
-    limit ${sql.raw(String(BATCH_MAX))}`)
+    limit ${sql.raw(String(BATCH_MAX))}`
+  const rows = await store.read<RequestRow>(withinReadBudget(oldest, columns, 'input'))
   // A negative delay means now.
   const amount = (value: unknown) => (value === null ? undefined : Math.max(0, Number(value)))
   return rows.map((row) => ({
