@@ -2,8 +2,9 @@
  * The actions that unblock or pause work. They apply to failing messages, workers, blocking database
  * sessions, fences and the decisions of two-phase commits.
  */
-import { randomUUID } from 'node:crypto'
+
 import { parseError } from '../../core/error-record.ts'
+import { ascendingUuid } from '../../core/text/uuid.ts'
 import { outboxOf } from '../../messaging/dead-letters/source.ts'
 import { wakeRelays } from '../../messaging/local-relays.ts'
 import { deleteFence, findFence } from '../../primitives/fence/stored-fences.ts'
@@ -122,7 +123,7 @@ async function changeBlocked(
         partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
       await tx.execute(sql`
         insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
-        select ${randomUUID()}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
+        select ${ascendingUuid(store.clock.now())}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
       await tx.execute(sql`delete ${row}`)
       return true
     },

@@ -1,4 +1,4 @@
-/** docs/reference/limits.md: input at a limit works, and input past it gets a clear refusal. */
+/** The limits in docs/reference/tables.md: input at a limit works, and input past it gets a clear refusal. */
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { freshHoldfast } from '#support/fresh-holdfast'

@@ -106,6 +106,7 @@ export class RelayPublisher {
     await this.#onRoute(partition, partition.parked, async () => {
       const { keyQueues, groups } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
       if (keyQueues.length === 0) return
+      partition.deadKeys.forget() // an operator may have made a parked message a dead letter
       const reads = groups.map((rows) => withPayloads(this.#context, rows, LARGE_BYTES_MAX / groups.length))
       const whole = (await orAbort(Promise.all(reads), at.signal)).flat()
       const attempt = await this.#attempt(partition, partition.parked, whole)

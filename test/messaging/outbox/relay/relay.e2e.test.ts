@@ -11,6 +11,7 @@ import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts
 import { directBroker } from '../../../../src/messaging/broker/direct/direct-broker.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
+import { adminOf } from '../../../admin/on-store.ts'
 import { deadLetters } from '../../dead-letters/dead-letters.ts'
 import { relayAll } from '../../idle.ts'
 import { countRows, neighbor, useStore } from '../stores.ts'
@@ -98,6 +99,26 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const overtaken = await store.read(sql`
       select message_key from ${store.table('dead_letter')} where is_overtaken = 1 order by message_key`)
     expect(overtaken).toEqual([{ message_key: 'a' }, { message_key: 'b' }])
+  })
+
+  it('marks a message that an operator has given up as overtaken by the one behind it', async () => {
+    const outbox = createOutbox(store)
+    const seen: string[] = []
+    await publish(
+      outbox,
+      count(2, (payload) => ({ key: 'k', payload })),
+    )
+    await using _relay = outbox.relay({
+      broker: broker(({ payload }) =>
+        payload === '0' ? Promise.reject(new Error('no')) : seen.push(payload),
+      ),
+      retry: { initialDelayMs: 60_000, maxDelayMs: 60_000 },
+    })
+    const admin = adminOf(store)
+    const giveUp = { action: 'messages.give-up', filter: { all: true } } as const
+    await until(async () => (await admin.run(giveUp, { actor: 'ann' })).ids.length > 0)
+    await until(() => seen.length === 1)
+    expect((await admin.deadLetters())?.items).toMatchObject([{ isOvertaken: true }])
   })
 
   it('is woken by a commit of its own process, long before the next poll', async () => {
