@@ -43,6 +43,8 @@ const patient = { maxAttempts: 1_000, initialDelayMs: 200, maxDelayMs: 1_500 }
 export const STEP_RETENTION_MS = 1_500 * DAY_MS
 const kept = { retentionMs: STEP_RETENTION_MS }
 
+const isPro = ({ customer }: Order): boolean => /[02468]$/.test(customer)
+
 export type Tx = pg.PoolClient | Kysely<unknown>
 type Context = SagaContext<Tx>
 
@@ -268,7 +270,8 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     const errors: unknown[] = []
     let s = first
     if (order.payout !== undefined) await payOut(s, order, order.payout)
-    for (const node of order.program.nodes) {
+    for (const [index, node] of order.program.nodes.entries()) {
+      s.report(index)
       try {
         const result = await runNode(s, order, node)
         if (node.kind !== 'pivot') continue
@@ -282,6 +285,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     }
     if (errors.length > 0) throw errors[0]
     if (order.program.throws) throw new Error('the program throws')
+    s.report(order.program.nodes.length)
   }
 
   const child = hf.saga('child', async (s, { order, steps }: { order: Order; steps: Step[] }) => {
@@ -305,8 +309,9 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       retentionMs,
       concurrency: application.jobConcurrency,
       key: (order) => order.customer,
-      concurrencyPerKey: 1,
-      ratePerKey: { limit: 3, perMs: 500 },
+      concurrencyPerKey: (order) => (isPro(order) ? 2 : 1),
+      ratePerKey: { limit: (order) => (isPro(order) ? 6 : 3), perMs: 500 },
+      compensate: (tx, { id }) => note(tx, id, 'compensate'),
     }),
   }
   const schedule = (name: string, cron: string) =>

@@ -41,9 +41,9 @@ export function audit(outcome: Outcome): Violation[] {
       const own = only(id)
       return about(
         id,
-        [duplicates, delivery, sagaEnd, sagaEffects, payouts, cancellations, retries].flatMap((check) => [
-          ...check(record, own),
-        ]),
+        [duplicates, delivery, sagaEnd, sagaEffects, undoneStarts, payouts, cancellations, retries].flatMap(
+          (check) => [...check(record, own)],
+        ),
       )
     }),
     ...['mailing', 'sweep'].flatMap((name) => about(name, [...ticks(name, only(name))])),
@@ -140,6 +140,18 @@ function* sagaEffects(record: OrderRecord, { effects }: Outcome): Generator<Find
         `its saga is ${state}, but "${names.find(hasEffect)}" was not compensated`,
       ]
   }
+}
+
+/** The saga's own `compensate` commits once for each time that it has ended without completing. */
+function* undoneStarts(record: OrderRecord, { ledger, effects }: Outcome): Generator<Finding> {
+  const { order, seen, acceptedRepeats } = record
+  if (order.saga !== 'job' || seen.state === 'ended unseen' || had(record, 'work.abandon', 'work.skip'))
+    return
+  const runs = effects.filter(({ step }) => step === 'compensate').length
+  const earlier = acceptedRepeats.filter((step) => step === 'compensate').length
+  if (runs > 0) ledger.situations.add('a start is undone')
+  if (runs !== earlier + Number(seen.state === 'failed' || seen.state === 'cancelled'))
+    yield ['accepted work takes effect', `its saga is ${seen.state}, and has undone its start ${runs} times`]
 }
 
 /** A completed saga has paid each seller that its last reservation has found. */

@@ -15,6 +15,30 @@ export async function serveCustomers(production: Production, event: number, dice
     const older = dice.pick([...production.ledger.orders.values()].filter((record) => record.acceptedAtMs))
     if (dice.chance(0.25)) await cancelOrder(production, dice.chance(0.5) ? order : older.order)
   }
+  await Promise.all(
+    [...production.ledger.orders.values()].slice(-12).map((one) => watchProgress(production, one)),
+  )
+}
+
+/** A saga reports the number of its nodes that are behind it. Only an operator can make it go back. */
+async function watchProgress({ ledger, shop }: Production, record: OrderRecord): Promise<void> {
+  if (record.acceptedAtMs === undefined) return
+  const { id, saga, program } = record.order
+  const isComplete = record.seen.state === 'completed'
+  const value = await shop.sagas[saga]
+    .get(id)
+    .progress()
+    .then(
+      (reported) => (reported ?? -1) as number,
+      (error) => (['WORK_NOT_FOUND', 'DATA_ERASED'].includes(error.code) ? undefined : Promise.reject(error)),
+    )
+  if (value === undefined) return
+  const restarts = record.actions.filter(({ action }) => ['work.retry', 'work.skip'].includes(action)).length
+  const before = record.progress?.restarts === restarts ? record.progress.value : -1
+  const least = isComplete ? program.nodes.length : before
+  if (value < least) ledger.report('progress only moves forward', id, `it is ${value} instead of ${least}`)
+  if (before >= 0 && value > before) ledger.situations.add('progress advances')
+  record.progress = { value, restarts }
 }
 
 /** The web process has no worker, so the request races with a saga in another process. */

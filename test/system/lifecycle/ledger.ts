@@ -22,6 +22,8 @@ export interface OrderRecord {
   /** The saga as operators last saw it. It cannot have ended before `activeAtMs`. */
   seen: { readonly state: string; readonly why: string; readonly activeAtMs: number }
   isSagaDeleted?: boolean
+  /** The progress that the customer has last seen, and the number of times that the saga had gone back by then. */
+  progress?: { readonly value: number; readonly restarts: number }
   /** The effects whose repetition an operator has accepted, once for each time. */
   readonly acceptedRepeats: string[]
   /** The accepted actions. `step` names the consumer of an event, or the step to which a saga went back. */
@@ -46,6 +48,7 @@ export type Invariant =
   | 'expired rows are deleted'
   | 'cost stays flat'
   | 'status tells the truth'
+  | 'progress only moves forward'
   | 'calls and processes do not fail'
   | 'nothing acts on a lost commit'
 
@@ -64,6 +67,8 @@ export const SITUATIONS = [
   'a saga goes back to a step',
   'a reservation runs again',
   'a dead letter is retried',
+  'a start is undone',
+  'progress advances',
 ] as const
 export type Situation = (typeof SITUATIONS)[number]
 

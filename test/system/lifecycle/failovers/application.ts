@@ -111,6 +111,7 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     async ({ id, placed }: Order, job) => {
       await pause()
       const first = await job.transaction('first', (tx) => write(tx, id, 'first'))
+      job.report(first)
       await callOutside(id, 'mail', `${placed} ${job.idempotencyKey}`)
       await notify.start(hf, { subject: id, step: 'job notice', placed })
       if (job.attempt === 1 && dice.chance(0.2)) throw new Error('try again')
@@ -134,7 +135,7 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
       await sleep(dice.below(200))
       await job.transaction('keyed', (tx) => write(tx, id, 'keyed'))
     },
-    { key: (order) => order.key, concurrencyPerKey: 1 },
+    { key: (order) => order.key, concurrencyPerKey: (order) => (order.key === 'key-0' ? 3 : 1) },
   )
   const index = hf.job(
     'index',
@@ -171,27 +172,33 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
       compensate: (tx) => write(tx, id, 'undo pack'),
     })
   })
-  const checkout = hf.saga('checkout', async (s, { id, placed, fails }: Order) => {
-    const payment = s.id()
-    const reserved = await reversible(s, id, 'reserve')
-    // Approvals and cancellations often arrive during this step, and stay in the worker's memory until it ends.
-    const reviewed = await s.step('review', () => sleep(dice.below(6_000), reserved))
-    await s.step('charge', (c) => callOutside(id, 'charge', `${placed} ${c.idempotencyKey} ${payment}`), {
-      compensate: (c) => callOutside(id, 'refund', `${placed} ${c.idempotencyKey}`),
-    })
-    const url = `http://127.0.0.1:${participantPort}/`
-    const held = participantPort && (await s.http<string>('hold', { url, input: { id }, compensate: true }))
-    const approval = await s.receive<string>('approved')
-    await s.sleep('rest', Math.floor(s.random() * 700))
-    const { packed, wrapped } = await s.all('prepare', {
-      label: (b) => b.step('print', pause).then(() => reversible(b, id, 'label')),
-      wrapped: (b) => b.child('wrap', wrap, { id, reserved }),
-      packed: (b) => b.child('pack', pack, { id, reserved }),
-    })
-    if (fails) throw new Error('out of stock')
-    await reversible(s, id, 'ship', [reserved, approval, packed, wrapped, held, reviewed].join(' '))
-    return reserved
-  })
+  const checkout = hf.saga(
+    'checkout',
+    async (s, { id, placed, fails }: Order) => {
+      const payment = s.id()
+      const reserved = await reversible(s, id, 'reserve')
+      s.report(`reserved ${reserved}`)
+      // Approvals and cancellations often arrive during this step, and stay in the worker's memory until it ends.
+      const reviewed = await s.step('review', () => sleep(dice.below(6_000), reserved))
+      await s.step('charge', (c) => callOutside(id, 'charge', `${placed} ${c.idempotencyKey} ${payment}`), {
+        compensate: (c) => callOutside(id, 'refund', `${placed} ${c.idempotencyKey}`),
+      })
+      const url = `http://127.0.0.1:${participantPort}/`
+      const held = participantPort && (await s.http<string>('hold', { url, input: { id }, compensate: true }))
+      const approval = await s.receive<string>('approved')
+      s.report(`approved ${reserved} ${approval}`)
+      await s.sleep('rest', Math.floor(s.random() * 700))
+      const { packed, wrapped } = await s.all('prepare', {
+        label: (b) => b.step('print', pause).then(() => reversible(b, id, 'label')),
+        wrapped: (b) => b.child('wrap', wrap, { id, reserved }),
+        packed: (b) => b.child('pack', pack, { id, reserved }),
+      })
+      if (fails) throw new Error('out of stock')
+      await reversible(s, id, 'ship', [reserved, approval, packed, wrapped, held, reviewed].join(' '))
+      return reserved
+    },
+    { compensate: (tx, { id, placed }) => write(tx, id, 'undo placed', placed) },
+  )
 
   const reports = hf.cron('reports', '*/4 * * * * *', report)
   const work = [

@@ -16,8 +16,8 @@ const VIEWS = `
   create index on outside (subject, step);
   analyze;
   create view orders as
-    select subject, value as kind, state, output
-    from effect left join holdfast.holdfast_work on id = subject
+    select effect.subject, value as kind, state, output, progress
+    from effect left join holdfast.holdfast_work on id = effect.subject
     where step = 'order';
   create function count_of(text, text) returns bigint language sql
     as 'select count(*) from effect where subject = $1 and step = $2';
@@ -76,7 +76,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
   [
     'accepted work takes effect',
     'a step was not compensated exactly if its saga was',
-    `select subject, step from orders, unnest('{reserve,hold,pack,label,ship}'::text[]) as step
+    `select subject, step from orders, unnest('{placed,reserve,hold,pack,label,ship}'::text[]) as step
       where kind = 'checkout' and state in ('completed', 'failed', 'cancelled')
         and count_of(subject, 'undo ' || step) <> case when state = 'completed' then 0 else count_of(subject, step) end`,
   ],
@@ -136,6 +136,22 @@ const CHECKS: readonly [Invariant, string, string][] = [
     `select subject, value from effect
       where step = 'indexed'
         and value_of(split_part(value, ' ', 1), 'published') is distinct from split_part(value, ' ', 2)`,
+  ],
+  [
+    'nothing acts on a lost commit',
+    'the progress is outdated, or comes from a lost commit',
+    `select subject, progress from orders
+      where (state = 'completed' and kind <> 'keyed' and progress is null)
+        or trim('"' from progress) <> case
+          when kind = 'bill' then coalesce(value_of(subject, 'first'), '')
+          when state <> 'completed' and progress like '"reserved%' then concat('reserved ', value_of(subject, 'reserve'))
+          else concat_ws(' ', 'approved', value_of(subject, 'reserve'), value_of(subject, 'approval'))
+        end`,
+  ],
+  [
+    'nothing acts on a lost commit',
+    'a lost start was undone',
+    "select subject, value from effect where step = 'undo placed' and value is distinct from value_of(subject, 'placed')",
   ],
   ['nothing acts on a lost commit', 'a lost transaction', shipsWithout(1, "value_of(subject, 'reserve')")],
   ['nothing acts on a lost commit', "a step's stale result", shipsWithout(6, "value_of(subject, 'reserve')")],
