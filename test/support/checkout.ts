@@ -10,6 +10,7 @@ export function linkPackages(folder: string, ...dependencies: readonly string[])
   for (const name of ['holdfast', 'holdfast-devtools', ...dependencies]) {
     const path = join(folder, 'node_modules', name)
     mkdirSync(dirname(path), { recursive: true })
-    symlinkSync(join(root, 'node_modules', name), path, 'junction')
+    // better-sqlite3 may need a compiler, so the checkout only has libsql, which has the same interface.
+    symlinkSync(join(root, 'node_modules', name === 'better-sqlite3' ? 'libsql' : name), path, 'junction')
   }
 }

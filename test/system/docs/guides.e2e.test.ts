@@ -2,6 +2,8 @@
 import { it } from 'vitest'
 import { followGuide, type Guide } from './follow-guide.ts'
 
+const CHECKOUT_PACKAGES = ['kysely', 'better-sqlite3', 'pg', 'zod']
+
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
   { page: 'recipes', packages: ['libsql', 'zod'] },
@@ -13,6 +15,8 @@ const GUIDES: readonly Guide[] = [
   { page: 'start-from-sql', packages: ['pg'] },
   { page: 'jobs', section: 'reference', packages: ['libsql'] },
   { page: 'sagas', packages: ['libsql'] },
+  { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
+  { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite
   { page: 'sagas', section: 'reference', packages: ['libsql', 'zod'] },
   { page: 'operate-sagas', packages: ['libsql'] },
   { page: 'locks', packages: ['libsql'] },
