@@ -32,6 +32,11 @@ const ids = v.optional(
     v.is(v.pipe(v.array(name), v.minLength(1), v.maxLength(10_000)), list),
   ),
 )
+const names = v.optional(
+  valueThat('a name, or a list of 1 to 1,000 names', (given) =>
+    v.is(v.pipe(v.array(name), v.minLength(1), v.maxLength(1_000)), [given].flat()),
+  ),
+)
 const olderThanMs = v.optional(durationMs({ min: 0, max: Number.MAX_SAFE_INTEGER }))
 const messageState = oneOf('ready', 'blocked', 'delayed', 'queued', 'parked')
 
@@ -200,7 +205,17 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
     { name: signalName, payload: anything },
   ],
   'work.purge': [{ ...WORK_FILTER, all }],
-  'data.erase': [{ messageKey: field, topic: field, workId: field, workKey: field, onceScope: field }],
+  'data.erase': [
+    {
+      subject: field,
+      messageKey: field,
+      topic: field,
+      workId: field,
+      workKey: field,
+      name: names,
+      onceScope: field,
+    },
+  ],
   'locks.release': [{ name: v.optional(storedName()), holder: field, search: field, all }],
   'two-phase.recover': [{ ids, all }],
 }
@@ -228,6 +243,10 @@ export function parseRequest(call: string, given: ActionRequest): ActionRequest 
       filter.topic === undefined ||
       filter.messageKey !== undefined ||
       'topic needs messageKey',
+    subject !== 'data.erase' ||
+      filter.name === undefined ||
+      filter.workKey !== undefined ||
+      'name needs workKey',
     filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
     !(given as { acceptRepeats?: unknown[] }).acceptRepeats?.length ||
       filter.ids !== undefined ||

@@ -69,6 +69,11 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    */
   readonly key?: (input: Input) => string
   /**
+   * Returns the person whose data the job has, such as `customer/42`, in up to 400 characters. `holdfast erase
+   * --subject` finds the job and its schedules by this value, which it keeps. Default: nobody.
+   */
+  readonly subject?: (input: Input) => string | null | undefined
+  /**
    * How many jobs with the same `key` run at the same time, across all processes. If a job's retry delay
    * exceeds the worker's `parkDelayMs`, the job releases its slot, so the next job with the same key can
    * overtake it. Default: no limit.

@@ -81,6 +81,11 @@ export interface SagaOptions<
    */
   readonly key?: (input: Input) => string
   /**
+   * Returns the person whose data the saga has, such as `customer/42`, in up to 400 characters. `holdfast erase
+   * --subject` finds the saga and its schedules by this value, which it keeps. Default: nobody.
+   */
+  readonly subject?: (input: Input) => string | null | undefined
+  /**
    * How many sagas with the same `key` run at the same time, across all processes. If a saga waits, for
    * example for a signal, the next saga of its key can begin and overtake it. Default: no limit.
    *

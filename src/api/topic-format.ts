@@ -5,6 +5,7 @@ import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
 import { isTooDeep, nestingError } from '../core/validation/nesting.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
+import { type SubjectOption, subjectOf } from '../core/validation/subject.ts'
 import {
   type BrokerRecord,
   brokerRecordOf,
@@ -21,6 +22,7 @@ import { schemaRejection } from '../messaging/inbox/schema-rejection.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
 import { type EventRetention, retentionHeader } from '../messaging/queue/retention-header.ts'
 import { stripFields } from '../messaging/strip-fields.ts'
+import { subjectHeader } from '../messaging/subject-header.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
 
 /** The result of a topic's `encode`. A string stands for its UTF-8 bytes. */
@@ -52,6 +54,7 @@ export type Decode = (record: BrokerRecord) => DecodedEvent | undefined | Promis
 interface FormatOptions extends EventRetention {
   readonly events: Readonly<Record<string, StandardSchemaV1>>
   key(data: unknown): string
+  readonly subject?: SubjectOption | undefined
   readonly order: 'publish' | 'commit'
   readonly maxPayloadBytes: number
   readonly encode?: Encode<{ type: string; data: unknown; key: string; id: string }> | undefined
@@ -87,8 +90,6 @@ export class TopicFormat {
   }
 
   *toMessage(type: string, data: unknown, options?: Given): Steps<OutboundMessage> {
-    const retention = retentionHeader(this.#options)
-    const given = retention ? { ...options, headers: { ...options?.headers, ...retention } } : options
     checkArguments('topic.publish', this.declares(type))
     const { encode, decode, order, maxPayloadBytes } = this.#options
     const { schema, subject, head, maxDataBytes } = this.#types.get(type) as EventType
@@ -100,7 +101,7 @@ export class TopicFormat {
       )
       const { json, output } = yield* toCheckedJson(subject, schema, data, maxDataBytes)
       return {
-        ...given,
+        ...this.#withOwnHeaders(options, output),
         topic,
         key: this.#keyOf(output),
         payload: new EncodedPayload(`${head}${json}}`, order),
@@ -109,6 +110,7 @@ export class TopicFormat {
     if (isTooDeep(data)) throw nestingError(subject)
     const output = yield* wait(checkSchema(subject, schema, data))
     const key = this.#keyOf(output)
+    const given = this.#withOwnHeaders(options, output)
     const reduced = yield* stripFields(subject, schema, data, output)
     const id = given?.id ?? randomUUID()
     const content = contentOf(toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key), key)
@@ -147,6 +149,14 @@ export class TopicFormat {
       if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
       throw schemaRejection(error)
     }
+  }
+
+  /** Adds the headers for the topic's retention and the event's subject, if there are any. */
+  #withOwnHeaders(given: Given | undefined, data: unknown): Given | undefined {
+    const retention = retentionHeader(this.#options)
+    const subject = subjectOf('topic.publish', this.#options.subject, data)
+    if (retention === undefined && subject === null) return given
+    return { ...given, headers: { ...given?.headers, ...retention, ...(subject && subjectHeader(subject)) } }
   }
 
   #keyOf(data: unknown): string {

@@ -21,6 +21,7 @@ import {
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../core/validation/standard-schema.ts'
+import type { SubjectOption } from '../core/validation/subject.ts'
 import { applicationHeaders, isReservedHeader } from '../messaging/broker/record.ts'
 import {
   type BatchHandler,
@@ -63,6 +64,11 @@ export interface TopicDefinition<E extends EventSchemas> {
   readonly events: E
   /** Returns the id of the event's entity. Events with the same key are handled in order, one at a time. */
   readonly key: (data: SchemaOutput<E[keyof E]>) => string
+  /**
+   * Returns the person whose data the event has, such as `customer/42`. `holdfast erase --subject` finds the event by
+   * this value, whose hash travels in the header `holdfast-subject`. Default: nobody.
+   */
+  readonly subject?: ((data: SchemaOutput<E[keyof E]>) => string | null | undefined) | undefined
   /**
    * The order of two events with the same key, if transactions that share no row commit them at the same moment. With
    * `publish` (the default), they can be handled in either order. With `commit`, they are handled in the order of their
@@ -301,6 +307,7 @@ const Definition = v.object({
     (events) => isObject('events', events) === true && Object.keys(events as object).length > 0,
   ),
   key: functionOf<(data: unknown) => string>(),
+  subject: v.optional(functionOf<SubjectOption>()),
   order: v.optional(oneOf('publish', 'commit'), 'publish'),
   maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
   retentionMs: v.optional(lifetimeOrForever, EVENT_RETENTION_MS),

@@ -17,6 +17,7 @@ import {
   TEN_YEARS_MS,
   valueThat,
 } from '../core/validation/option-schemas.ts'
+import type { SubjectOption } from '../core/validation/subject.ts'
 import { checkAlone, type HasStore, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
@@ -76,6 +77,7 @@ export const WorkSchema = v.object({
   concurrencyPerWorker: v.optional(limitSize),
   uniqueKey: v.optional(functionOf<(input: never) => string>()),
   key: v.optional(functionOf<(input: never) => string>()),
+  subject: v.optional(functionOf<SubjectOption>()),
   concurrencyPerKey: v.optional(keyLimit),
   rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
   ratePerKey: v.optional(v.object({ limit: keyLimit, perMs }, 'must be { limit, perMs }')),

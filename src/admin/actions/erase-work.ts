@@ -28,12 +28,13 @@ const ITEM_PREFIX = 'work '
 const ABSENT = 'absent'
 const IDS_PER_SEARCH = 200
 
-export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilter): Promise<Selected> {
+export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<Selected> {
+  const { workId, workKey, subject } = filter
   // A worker can turn a start request into a work item at any time. Read the requests before the items, so
   // that such a start is not missed.
   const refused = workId === undefined ? [] : await refuseRequested(tx, workId)
-  const warnings = workKey === undefined ? [] : await describeKeyless(tx)
-  const family = await findFamily(tx, workId, workKey)
+  const warnings = (workKey ?? subject) === undefined ? [] : await describeKeyless(tx)
+  const family = await findFamily(tx, filter)
   const items: Item[] = []
   const absent = workId === undefined || family.has(workId) ? [] : [workId]
   const messages = await messagesOf(tx, [...family.keys(), ...absent])
@@ -54,7 +55,7 @@ export async function selectWork(tx: Transaction, { workId, workKey }: EraseFilt
       `${workId}: is not in this database; if it has not finished, its steps here cannot be compensated`,
     )
   }
-  warnings.push(...(await describeUnreached(tx, workKey, [...family.values()])))
+  warnings.push(...(await describeUnreached(tx, filter, [...family.values()])))
   return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
 }
 
@@ -74,8 +75,8 @@ async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[
 }
 
 /**
- * Returns warnings about inputs that cannot be found by key: start requests that are pending or were
- * rejected. A key is only computed after a worker has validated the input.
+ * Returns warnings about inputs that cannot be found by key or subject: start requests that are pending or were
+ * rejected. Both are only computed after a worker has validated the input.
  */
 async function describeKeyless(tx: Transaction): Promise<string[]> {
   const { table } = tx.store
@@ -112,7 +113,7 @@ function withUnfinished(messages: readonly StoredMessage[]): Set<string | undefi
  */
 async function describeUnreached(
   tx: Transaction,
-  key: string | undefined,
+  { workKey, subject }: EraseFilter,
   work: readonly Found[],
 ): Promise<string[]> {
   const { table, dialect } = tx.store
@@ -143,11 +144,12 @@ async function describeUnreached(
     ({ id }) =>
       `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${shellWord(id)}" in each`,
   )
-  if (key === undefined) return lines
+  if ((workKey ?? subject) === undefined) return lines
+  const sought = workKey === undefined ? `the subject "${subject}"` : `the key "${workKey}"`
   const found =
     work.length === 0
-      ? `no work in this database has the key "${key}"`
-      : `the key "${key}" finds only the work that this database still has`
+      ? `no work in this database has ${sought}`
+      : `${sought} finds only the work that this database still has`
   return [
     ...lines,
     `${found}; for the step results and messages of work that has expired or is in another database, pass its id as --work-id`,
@@ -155,15 +157,15 @@ async function describeUnreached(
 }
 
 /** Finds the matching work items and their descendants, because a parent passes its data to its children. */
-async function findFamily(
-  tx: Transaction,
-  id: string | undefined,
-  key: string | undefined,
-): Promise<Map<string, Found>> {
+async function findFamily(tx: Transaction, filter: EraseFilter): Promise<Map<string, Found>> {
+  const { workId: id, workKey: key, subject } = filter
   const family = new Map<string, Found>()
   let found = [
     ...(id === undefined ? [] : await readWork(tx, sql`${id} in (id, parent_id)`)),
-    ...(key === undefined ? [] : await readWork(tx, sql`${key} in (work_key, dedup_key)`)),
+    ...(key === undefined
+      ? []
+      : await readWork(tx, sql`${key} in (work_key, dedup_key) and ${isOfKinds(tx, 'name', filter)}`)),
+    ...(subject === undefined ? [] : await readWork(tx, sql`subject = ${subject}`)),
   ]
   while (found.length > 0) {
     for (const item of found) family.set(item.id, item)
@@ -321,6 +323,11 @@ async function auditsOf(tx: Transaction, ids: readonly string[]): Promise<string
   return rows.flatMap(({ id, results, selection }) =>
     quoted.some((one) => results.includes(`"id":${one}`) || selection?.includes(`[${one},`)) ? id : [],
   )
+}
+
+/** Returns the condition that `column` has one of the filter's names of kinds, if it has any. */
+export function isOfKinds(tx: Transaction, column: string, { name }: EraseFilter): Sql {
+  return name === undefined ? sql`1 = 1` : among(tx, column, [name].flat())
 }
 
 function among(tx: Transaction, column: string, values: readonly string[]): Sql {

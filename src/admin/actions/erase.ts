@@ -3,16 +3,18 @@
  * events, and idempotency keys. Unfinished work still needs its data, so it is skipped and listed in the
  * report.
  *
- * The searches scan whole tables, because indexes for them would slow down every write.
+ * A subject is found through indexes. The other searches scan whole tables, because indexes for them would slow
+ * down every write.
  */
 import { plural } from '../../core/text/plural.ts'
+import { hasSubject } from '../../messaging/subject-header.ts'
 import { ERASED_RESULT, ONCE_SCOPES } from '../../primitives/idempotency/record-key.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
-import { eraseMessages, findMessages, refusalsOf } from './erase-messages.ts'
-import { eraseWork, selectWork } from './erase-work.ts'
+import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
+import { eraseWork, isOfKinds, selectWork } from './erase-work.ts'
 import { type Item, resultsOf, type Selected, type Targets } from './items.ts'
 
 const LIMITS = { isolation: 'read-committed', timeoutMs: 600_000 } as const
@@ -26,10 +28,8 @@ export function erasure(store: Store, filter: EraseFilter): Targets {
 }
 
 async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
-  const { messageKey, onceScope } = filter
+  const { onceScope } = filter
   const work = await selectWork(tx, filter)
-  const messages = messageKey === undefined ? [] : await findMessages(tx, hasKey(filter))
-  const finished = messages.filter(({ obstacle }) => obstacle === undefined).length
   const [once] =
     onceScope === undefined
       ? []
@@ -38,7 +38,13 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
         )
   const results = Number(once?.n ?? 0)
   const items = [...(await selectSchedules(tx, filter)), ...work.items]
-  if (finished > 0) items.push([`${plural(finished, 'message')} with the key ${messageKey}`, 'messages'])
+  const messages: StoredMessage[] = []
+  for (const [search, { label, where }] of messageSearches(tx.store, filter)) {
+    const found = await findMessages(tx, where)
+    const finished = found.filter(({ obstacle }) => obstacle === undefined).length
+    if (finished > 0) items.push([`${plural(finished, 'message')} with ${label}`, search])
+    for (const message of found) messages.push(message)
+  }
   if (results > 0) items.push([`${plural(results, 'result')} of once in the scope ${onceScope}`, 'once'])
   const kept = [
     ...(work.refused ?? []),
@@ -50,13 +56,14 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
 }
 
 async function change(tx: Transaction, filter: EraseFilter, items: readonly Item[]): Promise<ItemResult[]> {
+  const searches = messageSearches(tx.store, filter)
   const done = await eraseWork(
     tx,
-    items.filter(([, seen]) => !['messages', 'once', 'schedule'].includes(seen)),
+    items.filter(([, seen]) => ![...searches.keys(), 'once', 'schedule'].includes(seen)),
   )
   for (const [id, seen] of items) {
-    if (seen === 'messages' && (await eraseMessages(tx, await findMessages(tx, hasKey(filter)))))
-      done.push(id)
+    const search = searches.get(seen)
+    if (search !== undefined && (await eraseMessages(tx, await findMessages(tx, search.where)))) done.push(id)
     if (seen === 'schedule') {
       const name = id.slice(SCHEDULE_PREFIX.length)
       if (await tx.execute(sql`delete from ${tx.store.table('work_schedule')} where name = ${name}`))
@@ -75,22 +82,25 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
 const SCHEDULE_PREFIX = 'schedule '
 
 /** Selects the schedules to delete, because they would copy their input into new jobs. */
-async function selectSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<Item[]> {
-  if (workKey === undefined) return []
+async function selectSchedules(tx: Transaction, filter: EraseFilter): Promise<Item[]> {
+  const { workKey = null, subject = null } = filter
+  if ((workKey ?? subject) === null) return []
   const rows = await tx.query<{ name: string }>(sql`
     select name
     from ${tx.store.table('work_schedule')}
-    where work_key = ${workKey} and is_declared = 0
+    where (subject = ${subject} or (work_key = ${workKey} and ${isOfKinds(tx, 'work_name', filter)}))
+      and is_declared = 0
     order by name`)
   return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
 }
 
 /**
- * Lists the schedules that have no key, but the key as their id. An id does not say whose schedule it is, because
+ * Lists the schedules that have neither a key nor a subject, but the key as their id. An id does not say whose schedule it is, because
  * customer 42 need not be seller 42. A store can have a schedule for each customer, so `kinds` skips through an index
  * instead of reading them all.
  */
-async function refuseKeylessSchedules(tx: Transaction, { workKey }: EraseFilter): Promise<ItemResult[]> {
+async function refuseKeylessSchedules(tx: Transaction, filter: EraseFilter): Promise<ItemResult[]> {
+  const { workKey } = filter
   if (workKey === undefined) return []
   const schedules = tx.store.table('work_schedule')
   const rows = await tx.query<{ name: string }>(sql`
@@ -101,15 +111,28 @@ async function refuseKeylessSchedules(tx: Transaction, { workKey }: EraseFilter)
     )
     select name
     from kinds join ${schedules} on name = kind || '/' || ${workKey} and work_name = kind
-    where coalesce(work_key, '') = '' and is_declared = 0
+    where coalesce(work_key, '') = '' and subject is null and is_declared = 0 and ${isOfKinds(tx, 'work_name', filter)}
     order by name`)
   const reason =
-    "has this id, but no key; call unschedule if it is this person's, or else give its job a key and schedule it again"
+    "has this id, but no key; call unschedule if it is this person's, or else give its job a subject and schedule it again"
   return rows.map(({ name }) => ({ id: SCHEDULE_PREFIX + name, outcome: 'skipped', reason }))
 }
 
-function hasKey({ messageKey = '', topic }: EraseFilter): Sql {
-  return sql`message_key = ${messageKey}${topic === undefined ? sql`` : sql` and topic = ${topic}`}`
+/** Returns the filter's conditions for messages, by the name under which a plan remembers each. */
+function messageSearches(store: Store, { messageKey, topic, subject }: EraseFilter) {
+  const searches = new Map<string, { readonly label: string; readonly where: Sql }>()
+  const inTopic = topic === undefined ? sql`` : sql` and topic = ${topic}`
+  if (messageKey !== undefined)
+    searches.set('messages', {
+      label: `the key ${messageKey}`,
+      where: sql`message_key = ${messageKey}${inTopic}`,
+    })
+  if (subject !== undefined)
+    searches.set('messages of subject', {
+      label: `the subject ${subject}`,
+      where: hasSubject(store, subject),
+    })
+  return searches
 }
 
 function hasScope(scope: string): Sql {

@@ -21,6 +21,8 @@ export interface ConsumerFilter {
 
 /** Selects the data that matches any of the keys. */
 export interface EraseFilter {
+  /** The jobs, sagas, schedules and finished events whose `subject` option has returned this value. */
+  readonly subject?: string | undefined
   /** Finished events with this key. A dead letter is unfinished. */
   readonly messageKey?: string | undefined
   /** Limits `messageKey` to one topic. Default: all topics. */
@@ -32,6 +34,8 @@ export interface EraseFilter {
    * value.
    */
   readonly workKey?: string | undefined
+  /** Limits `workKey` to the jobs and sagas with these names, and their children. Default: all kinds. */
+  readonly name?: string | readonly string[] | undefined
   /** The results of `once` and `idempotent` in this scope. */
   readonly onceScope?: string | undefined
 }

@@ -1,5 +1,5 @@
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, listValue, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { DRY_RUN, runAs, withAdmin } from '../with-admin.ts'
 
@@ -11,6 +11,11 @@ export const eraseCommand: Command = {
     'the command then exits with 1. Brokers and backups keep their copies.',
   options: {
     ...STORE_OPTIONS,
+    subject: {
+      type: 'string',
+      value: 'SUBJECT',
+      summary: 'erase the work, schedules and events whose `subject` option returned this value',
+    },
     'message-key': { type: 'string', value: 'KEY', summary: 'erase the finished events with this key' },
     topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
     'work-id': {
@@ -23,6 +28,11 @@ export const eraseCommand: Command = {
       value: 'KEY',
       summary: 'erase all work whose `key` option returned this value',
     },
+    name: {
+      type: 'list',
+      value: 'NAME',
+      summary: 'with --work-key: only this kind of work; can be repeated',
+    },
     'once-scope': {
       type: 'string',
       value: 'SCOPE',
@@ -32,21 +42,26 @@ export const eraseCommand: Command = {
   },
   examples: [
     {
-      line: 'holdfast erase --message-key order-7 --once-scope ada --dry-run',
+      line: 'holdfast erase --subject customer/7 --once-scope customer/7 --dry-run',
       does: 'list what would be erased',
     },
   ],
   run(invocation) {
     const keys = {
+      subject: textValue(invocation, 'subject'),
       messageKey: textValue(invocation, 'message-key'),
       workId: textValue(invocation, 'work-id'),
       workKey: textValue(invocation, 'work-key'),
       onceScope: textValue(invocation, 'once-scope'),
     }
     if (Object.values(keys).every((key) => key === undefined))
-      throw usageError('pass --message-key, --work-id, --work-key or --once-scope')
+      throw usageError('pass --subject, --message-key, --work-id, --work-key or --once-scope')
     return withAdmin(invocation, async (admin) => {
-      const fields = Object.entries({ ...keys, topic: textValue(invocation, 'topic') })
+      const fields = Object.entries({
+        ...keys,
+        topic: textValue(invocation, 'topic'),
+        name: listValue(invocation, 'name'),
+      })
       const filter = Object.fromEntries(fields.filter(([, value]) => value !== undefined))
       const { ids, skipped, warnings = [] } = await runAs(invocation, admin, { action: 'data.erase', filter })
       const dryRun = hasFlag(invocation, 'dry-run')

@@ -7,6 +7,7 @@
 import type { Stored } from '../../core/validation/codec.ts'
 import type { INTERNALS, WORK } from '../../core/validation/private-keys.ts'
 import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { SubjectOption } from '../../core/validation/subject.ts'
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Credentials } from '../../primitives/http/credentials.ts'
@@ -51,6 +52,7 @@ export interface ResolvedWorkOptions {
   readonly concurrency?: number | undefined
   readonly concurrencyPerWorker?: number | undefined
   readonly key?: ((input: never) => string) | undefined
+  readonly subject?: SubjectOption | undefined
   readonly uniqueKey?: ((input: never) => string) | undefined
   readonly concurrencyPerKey?: KeyLimit | undefined
   readonly rate?: Rate | undefined

@@ -60,6 +60,7 @@ function upsert(store: Store, items: readonly NewItem[]): Sql {
       trace = excluded.trace,
       priority = excluded.priority,
       work_key = excluded.work_key,
+      subject = excluded.subject,
       has_compensation = excluded.has_compensation,
       key_concurrency = excluded.key_concurrency,
       key_rate = excluded.key_rate,

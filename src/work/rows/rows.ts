@@ -283,6 +283,8 @@ export interface NewItem {
   readonly kind: 'job' | 'saga' | 'schedule' | 'declared'
   readonly hasCompensation: boolean
   readonly key: string | null
+  /** The person whose data the item has. */
+  readonly subject: string | null
   /** See key-limits.ts. */
   readonly keyConcurrency: number | null
   readonly keyRate: number | null

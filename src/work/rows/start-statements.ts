@@ -12,7 +12,7 @@ import { wakeRunner } from './wake-runners.ts'
 const GIVEN = [
   'id incarnation name epoch holder held_epoch priority place parent_id parent_incarnation retry_id',
   'input_hash input input_check context trace retention_ms failure_retention_ms kind work_key dedup_key dedup',
-  'key_concurrency key_rate has_compensation',
+  'subject key_concurrency key_rate has_compensation',
 ].join(' ')
 
 export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms total_timeout_ms`)
@@ -41,6 +41,7 @@ export function startValues(item: NewItem): SqlValue[] {
     item.key,
     item.uniqueKey ?? item.debounce?.key ?? null,
     item.uniqueKey !== null ? 'unique' : item.debounce ? 'debounce' : null,
+    item.subject,
     item.keyConcurrency,
     item.keyRate,
     item.hasCompensation ? 1 : null,

@@ -23,7 +23,7 @@ export async function runRefusedStart(
     throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, inputCheck, key, keyConcurrency, keyRate } = await checkRequest(
+  const { input, inputHash, inputCheck, key, subject, keyConcurrency, keyRate } = await checkRequest(
     store,
     definition,
     {
@@ -39,6 +39,7 @@ export async function runRefusedStart(
         input_hash = ${inputHash},
         input_check = ${inputCheck},
         work_key = ${key},
+        subject = ${subject},
         key_concurrency = ${keyConcurrency},
         key_rate = ${keyRate},
         begun = 0

@@ -50,8 +50,8 @@ interface Pass {
   readonly signal: AbortSignal
 }
 
-/** The stored input, context and key for the runs of a schedule that was created at run time. */
-interface StoredStart extends Record<'input' | 'context' | 'work_key', string | null> {
+/** The stored input, context, key and subject for the runs of a schedule that was created at run time. */
+interface StoredStart extends Record<'input' | 'context' | 'work_key' | 'subject', string | null> {
   readonly name: string
   readonly input_check: unknown
 }
@@ -76,7 +76,7 @@ export async function startDueRuns(store: Store, definition: ResolvedDefinition,
   // Skips the rows that another runner is advancing, or that an open transaction of the application has
   // changed.
   const lock = sql`
-    select name, input, input_check, context, work_key
+    select name, input, input_check, context, work_key, subject
     from ${due}
     order by next_at_ms
     limit ${sql.raw(String(BATCH_MAX))}
@@ -158,7 +158,7 @@ async function startOf(
   store: Store,
   definition: ResolvedDefinition,
   id: string,
-  { input, input_check, context, work_key }: StoredStart,
+  { input, input_check, context, work_key, subject }: StoredStart,
 ): Promise<NewItem> {
   const inputCheck = Number(input_check) as InputCheck
   const unchecked = {
@@ -174,7 +174,7 @@ async function startOf(
   } catch {
     // A function of the definition, such as `key`, has thrown for the stored input. Start the run with the
     // stored key. If its code cannot use that input either, the run fails where operators see it.
-    return { ...newItem(definition, id, input, { key: work_key ?? undefined, context }), inputCheck }
+    return { ...newItem(definition, id, input, { key: work_key ?? undefined, subject, context }), inputCheck }
   }
 }
 

@@ -47,16 +47,17 @@ export function* setSchedule(
     sql`
       insert into ${table('work_schedule')} as c (
         name, work_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, work_key, input, input_check,
-        context, run_id
+        context, subject, run_id
       )
       values (
         ${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key},
-        ${start.input}, ${start.inputCheck}, ${start.context}, ${selectOpenRun(store, name)}
+        ${start.input}, ${start.inputCheck}, ${start.context}, ${start.subject}, ${selectOpenRun(store, name)}
       )
       on conflict (name) do update
       set cron = excluded.cron,
         timezone = excluded.timezone,
         work_key = excluded.work_key,
+        subject = excluded.subject,
         input = excluded.input,
         input_check = excluded.input_check,
         context = excluded.context,

@@ -6,6 +6,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
+import { subjectOf } from '../../core/validation/subject.ts'
 import { currentCause } from '../../primitives/idempotency/cause.ts'
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
@@ -57,6 +58,7 @@ export function newItem(
   input: string | null,
   about: Omit<ResolvedStart, 'id'> & {
     readonly key?: string | undefined
+    readonly subject?: string | null
     readonly keyLimits?: StoredKeyLimits | undefined
     readonly context: string | null
     readonly isNamed?: boolean
@@ -90,6 +92,7 @@ export function newItem(
     kind: storedKindOf(definition),
     hasCompensation: typeof definition.options.compensate === 'function',
     key: key ?? null,
+    subject: about.subject ?? null,
     keyConcurrency: about.keyLimits?.keyConcurrency ?? null,
     keyRate: about.keyLimits?.keyRate ?? null,
     uniqueKey: null,
@@ -135,6 +138,7 @@ export function prepareStart(
     const row = newItem(definition, id ?? randomUUID(), text, {
       ...options,
       key: group,
+      subject: subjectOf(call, definition.options.subject, input),
       keyLimits: definition.isLimited ? keyLimitsOf(call, definition.options, input) : undefined,
       context,
       isNamed: id !== undefined,

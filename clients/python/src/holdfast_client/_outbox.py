@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import struct
 import uuid
@@ -37,6 +38,7 @@ async def publish(
     data: Payload,
     *,
     key: str | int | uuid.UUID,
+    subject: str | None = None,
     id: str | uuid.UUID | None = None,
     headers: Mapping[str, str] | None = None,
     delay_ms: int | datetime = 0,
@@ -49,6 +51,7 @@ async def publish(
 
     If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do. Events
     with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until COMMIT.
+    `subject` names the person whose data the event has, for `holdfast erase --subject`.
     The queue keeps a finished event for `retention_ms`, by default an hour, or with False forever. `delay_ms`
     can also be an aware `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date
     or a time becomes a string. An `int` key is the same key as its text. Raises InvalidArgumentError before
@@ -61,6 +64,7 @@ async def publish(
         is_name("topic", topic),
         is_name("type", type),
         is_name("key", key),
+        subject is None or is_name("subject", subject, 400),
         is_name("id", message_id),
         is_delay("delay_ms", delay_ms),
         retention_ms is None
@@ -72,7 +76,8 @@ async def publish(
     text = encode_payload(
         f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes, has_envelope=True
     )
-    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers, retention_ms))
+    stored_headers = _headers(topic, headers, retention_ms, subject)
+    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, stored_headers)
     await begin_write(db, "publish", schema)
     if id is not None:
         await note_published(db, topic, message_id, text)
@@ -94,7 +99,9 @@ async def publish(
     return message_id
 
 
-def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | None) -> str | None:
+def _headers(
+    topic: str, headers: Mapping[str, str] | None, retention_ms: int | None, person: str | None
+) -> str | None:
     if headers is None:
         headers = {}
     subject = f'headers of "{topic}"'
@@ -104,6 +111,10 @@ def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | 
         raise payload_invalid(subject, "$", f"{' and '.join(_RESERVED_HEADERS)} are reserved")
     if retention_ms is not None:
         headers = {**headers, _RETENTION_HEADER: f"{_FOREVER_MS if retention_ms is False else retention_ms},"}
+    if person is not None:
+        # Must match `subjectHeader` in TypeScript.
+        digest = base64.urlsafe_b64encode(hashlib.sha256(person.encode()).digest())
+        headers = {**headers, "holdfast-subject": digest[:22].decode()}
     if "traceparent" not in map(str.lower, headers) and (trace := active_trace()):
         with suppress(InvalidArgumentError):  # the trace must not make a valid event too large
             return encode_json(subject, {**trace, **headers}, _HEADERS_LIMIT_BYTES)
