@@ -14,7 +14,6 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { sql } from '../../store/sql/sql.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
-import type { RunningStep } from '../attempts/single-attempt.ts'
 import type { WorkRow } from '../rows/rows.ts'
 import { encodeWorkValue } from '../rows/value.ts'
 import type { JournalWriter, PendingWrites } from './journal.ts'
@@ -32,6 +31,12 @@ interface Run {
     }
   }
   readonly replay: { readonly timeline: { readonly awaited: unknown; readonly lastDelivered: number } }
+}
+
+/** The members of `RunningStep` that this file needs. */
+interface Attempt {
+  readonly state: string
+  readonly signal: AbortSignal
 }
 
 interface Reports {
@@ -65,7 +70,7 @@ export function reportBetweenCalls(run: Run, value: unknown): void {
  * the report waits for the commit.
  * @throws PAYLOAD_INVALID
  */
-export function reportInAttempt(run: Run, attempt: RunningStep, value: unknown): void {
+export function reportInAttempt(run: Run, attempt: Attempt, value: unknown): void {
   const text = encode(run, value)
   function writeIfCurrent(): void {
     // The code of an attempt that has ended or timed out may still be running beside later ones.
