@@ -4,7 +4,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 
 /** A read of many items' values ends with the row that brings them to this size. */
-export const READ_BYTES_MAX = 2 * 1024 * 1024
+const READ_BYTES_MAX = 2 * 1024 * 1024
 
 /** The limit for the results of one saga's calls, and again for its signals. Each replay loads all of them. */
 export const SAGA_MIB_MAX = 32

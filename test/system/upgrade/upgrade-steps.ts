@@ -57,6 +57,8 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     ),
   "Say that a consumer with another's code is new": (text) =>
     text.replaceAll('consumer(region, handlers)', "consumer(region, handlers, { from: 'earliest' })"),
+  "Keep large data out of a saga's results and signals": (text) =>
+    text.replaceAll('() => renderVideo(order))', '() => renderVideo(order).then(upload))'),
 }
 
 /** Applies every edit to a page, a program or a command. */
