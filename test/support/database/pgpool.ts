@@ -12,6 +12,7 @@ export interface Pgpool extends AsyncDisposable {
   /** Connects through Pgpool-II. */
   readonly url: string
   readonly primaryUrl: string
+  readonly primary: PostgresServer
   readonly standbyUrl: string
   /** Lets the standby catch up, and then stops it from applying changes, as a bulk write or a long report can. */
   pauseReplay(): Promise<void>
@@ -99,7 +100,7 @@ export async function startPgpool(
   }
 
   const urls = { url, primaryUrl: primary.url, standbyUrl: standby.url }
-  return { ...urls, pauseReplay, catchUp, stop, [Symbol.asyncDispose]: stop }
+  return { ...urls, primary, pauseReplay, catchUp, stop, [Symbol.asyncDispose]: stop }
 }
 
 /** Replaces the data of `standby` with a copy that follows `primary`. Restarts both. */

@@ -21,7 +21,7 @@ import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startPgpool } from '#support/database/pgpool'
 import type { Foreign } from '#support/foreign'
 import { pgbouncerServer } from '#support/pgbouncer'
-import { startPostgres } from '#support/postgres-server'
+import { type PostgresServer, startPostgres } from '#support/postgres-server'
 import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { query } from '../../shards/client.ts'
@@ -51,13 +51,19 @@ async function relayTo(url: string): Promise<string> {
 interface Servers {
   readonly url: string
   readonly direct: string
+  readonly primary: PostgresServer
   stop(): Promise<void>
   catchUp?(): Promise<void>
 }
 
 async function behind(proxy: (relayed: string) => Promise<string>): Promise<Servers> {
   const server = await startPostgres()
-  return { url: await proxy(await relayTo(server.url)), direct: server.url, stop: server.stop }
+  return {
+    url: await proxy(await relayTo(server.url)),
+    direct: server.url,
+    primary: server,
+    stop: server.stop,
+  }
 }
 
 async function pgbouncer(mode: 'transaction' | 'session', url: string): Promise<string> {
@@ -107,6 +113,10 @@ const LIBRARIES: Record<
   },
 }
 
+const SLOW_COMMITS = `
+  create function pause() returns trigger language plpgsql as 'begin perform pg_sleep(0.05); return null; end';
+  create constraint trigger pause after insert on effect initially deferred for each row execute function pause()`
+
 const failureOf = (call: Promise<unknown>): Promise<HoldfastError | undefined> =>
   call.then(
     () => undefined,
@@ -137,6 +147,7 @@ describe.each(Object.entries(PROXIES))('behind %s', (title, start) => {
     onTestFinished(() => hf.close())
     return {
       hf,
+      direct,
       note: (tx: Foreign, what: string) => run(tx, `insert into effect values ('${what}')`),
       count: async (rows: string) => (await query(direct, `select from ${rows}`)).length,
     }
@@ -205,4 +216,39 @@ describe.each(Object.entries(PROXIES))('behind %s', (title, start) => {
       if (sent === 'debit') expect(failure?.outcome).not.toBe('not-applied')
     },
   )
+
+  it('gives each commit a true outcome when the server is killed during many', async () => {
+    const shops = []
+    for (const library of Object.keys(LIBRARIES)) shops.push(await database(library))
+    // A slow trigger keeps each commit open for a moment, so that the kill meets many of them.
+    for (const { direct } of shops) await query(direct, SLOW_COMMITS)
+    let [isKilled, confirmed] = [false, 0]
+    async function payUntilKilled({ hf, note }: Awaited<ReturnType<typeof database>>) {
+      const outcomes = new Map<string, string>()
+      while (!isKilled) {
+        const what = randomUUID()
+        const failure = await failureOf(hf.transaction(async (tx) => note(tx, what), { timeoutMs: 5_000 }))
+        outcomes.set(what, failure?.outcome ?? (failure ? String(failure) : 'applied'))
+        confirmed += Number(failure === undefined)
+      }
+      return outcomes
+    }
+    const paying = shops.flatMap((shop) =>
+      [1, 2, 3].map(async () => ({ shop, outcomes: await payUntilKilled(shop) })),
+    )
+    await until(() => confirmed > 100)
+    await servers.primary.crash()
+    isKilled = true
+    await servers.primary.start()
+
+    const seen = new Set<string>()
+    for (const { shop, outcomes } of await Promise.all(paying)) {
+      const stored = new Set((await query(shop.direct, 'select what from effect')).map((row) => Object(row).what))
+      for (const [what, outcome] of outcomes) {
+        seen.add(outcome)
+        if (outcome !== 'unknown') expect(outcome).toBe(stored.has(what) ? 'applied' : 'not-applied')
+      }
+    }
+    expect(seen).toContain('unknown')
+  })
 })
