@@ -23,11 +23,13 @@ async function open() {
   await cluster.query(`
     create table effect (what text);
     create table account as select 1 as id, 1::bigint as version, 'old' as note`)
-  await cluster.attachStandby()
   const effects = async () =>
     (await cluster.query<{ what: string }>('select what from effect')).map(({ what }) => what)
   return { hf, effects }
 }
+
+/** A failover loses everything that commits after this call. */
+const lag = () => cluster.attachStandby().then(() => cluster.lag())
 
 const write = (what: string) => async (tx: OwnTransaction) => {
   await tx.execute(sql`insert into effect values (${what})`)
@@ -70,12 +72,16 @@ describe('work that is started again after a failover', () => {
       `${at.getUTCSeconds()} ${at.getUTCMinutes()} ${at.getUTCHours()} * * *`,
       charge,
     )
-    await hf.worker([charge, billing, job, saga, ...(cause === 'a tick' ? [tick] : [])], WORKER).start()
+    const work = [charge, billing, job, saga, ...(cause === 'a tick' ? [tick] : [])]
+    const worker = hf.worker(work, WORKER)
+    await worker.start()
 
     if (cause.includes('handler')) await orders.publish(hf, 'placed', cause)
     else if (cause !== 'a tick') await (cause.includes('job') ? job : saga).start(hf, undefined)
-    if (cause !== 'a tick') await lagging.reached
-    await cluster.lag()
+    // The tick must wait until the standby lags.
+    await (cause === 'a tick' ? worker.stop() : lagging.reached)
+    await lag()
+    if (cause === 'a tick') await hf.worker(work, WORKER).start()
     lagging.open()
     await until(async () => (await effects()).length === 1)
     await cluster.failOver()
@@ -132,7 +138,7 @@ describe.for(['job', 'step'])('a write that a %s makes through hf', (caller) => 
     'is made again if a failover has lost it (%s)',
     async (how) => {
       const { lagging, written, outcome } = await begin(how)
-      await cluster.lag()
+      await lag()
       lagging.open()
       await written.reached
       await cluster.failOver()
@@ -147,7 +153,7 @@ describe.for(['job', 'step'])('a write that a %s makes through hf', (caller) => 
     const { lagging, written, outcome } = await begin(how)
     lagging.open()
     await written.reached
-    await cluster.lag()
+    await lag()
     await cluster.failOver()
     expect(await outcome()).toEqual({ writes, attempts: 1 })
   })
