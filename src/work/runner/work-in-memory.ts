@@ -95,6 +95,7 @@ export class WorkInMemory {
    * again.
    */
   admitEnd(id: string): boolean {
+    this.slowStart.ends()
     if (this.#ending.size >= this.shares.slots) return false
     this.#ending.add(id)
     return true
