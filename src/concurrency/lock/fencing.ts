@@ -58,6 +58,7 @@ export class Fencing implements Holding {
       name: this.resource,
       hasEnded: false,
       guard: (store: Store) => new AutomaticFence(this, store),
+      lossOf: () => (this.#lock.isHeld() ? undefined : (this.#lock.signal.reason as Error)),
       guardLibrary: () => this.#store && libraryGuard(this, this.#store),
     }
     try {

@@ -1,6 +1,8 @@
 /** Finds the writes that a callback makes past its `tx` on Knex. Each transaction has its own client, without these guards. */
+
 import type { EventEmitter } from 'node:events'
 import { addRoot, callbackOn, refusalOf } from './outside-writes.ts'
+import { lostLock, staleWriteError } from './unfenced-writes.ts'
 import { wrap } from './wrap-once.ts'
 
 interface Builder {
@@ -17,11 +19,11 @@ export function guardKnex(root: object, client: object): void {
     const runner = call(self, given) as object
     const builder = given[0] as Builder
     const scope = callbackOn(roots)
-    if (scope !== undefined && builder._connection === undefined)
+    if ((scope ?? lostLock()) !== undefined && builder._connection === undefined)
       wrap(runner, 'run', async (run) => {
         const refusal = [builder.toSQL()]
           .flat()
-          .map((statement) => refusalOf(scope, statement))
+          .map((statement) => refusalOf(scope, statement) ?? staleWriteError(statement))
           .find(Boolean)
         if (refusal !== undefined) throw refusal
         return run(runner, [])

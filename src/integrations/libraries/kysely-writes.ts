@@ -21,7 +21,7 @@ export function guardKyselyWrites(root: object, db: KyselyHandle): void {
   const executor = db.getExecutor()
   if (addRoot(executor.adapter, root) === undefined) return
   const executors = Object.getPrototypeOf(executor)
-  guardMethods(executors, ['executeQuery'], bypassedBy)
+  guardMethods(executors, ['executeQuery'], bypassedBy, isOnRoot)
   wrapOnce('outside writes', executors, 'stream', (call, self, given) => {
     const refusal = refusalOf(bypassedBy(self), given[0])
     if (refusal !== undefined) throw refusal
@@ -34,6 +34,10 @@ export function guardKyselyWrites(root: object, db: KyselyHandle): void {
     wrapOnce('outside writes', executors, method, (call, self, given) =>
       Object.assign(call(self, given) as Executor, { [OPENED_BY]: (self as Executor)[OPENED_BY] }),
     )
+}
+
+function isOnRoot(executor: object): boolean {
+  return (executor as Executor)[OPENED_BY] === undefined && rootsOf.has((executor as Executor).adapter)
 }
 
 function bypassedBy(executor: object): OwnScope | undefined {

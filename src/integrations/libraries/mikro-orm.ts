@@ -14,7 +14,8 @@ import { guardKyselyWrites } from './kysely-writes.ts'
 import { type ManagerWithEntities, watchEntities } from './mikro-orm-entities.ts'
 import { addRoot, callbackOn, outsideWriteError } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
-import { definerOf, wrap } from './wrap-once.ts'
+import { staleWriteError } from './unfenced-writes.ts'
+import { definerOf, wrap, wrapOnce } from './wrap-once.ts'
 
 const name = 'MikroORM'
 
@@ -94,6 +95,11 @@ export function holdfast<Em extends { transactional: unknown }>(
   const entityChecks = new WeakMap<Manager, (tx: Manager) => void>()
   watchOwnTransactions(definerOf(root, 'transactional'), 'transactional')
   if (database === 'sqlite') refuseSecondTransactions(root)
+  // This includes the transaction of a flush, which has no callback to fence.
+  wrapOnce('unfenced writes', root.getConnection(), 'execute', (call, self, given) => {
+    const loss = staleWriteError(given[0], database)
+    return loss === undefined ? call(self, given) : Promise.reject(loss)
+  })
   const adapter: BuiltInAdapter<Manager> = {
     name,
     database,

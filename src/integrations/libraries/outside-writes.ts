@@ -16,6 +16,7 @@ import { callbackScopes, runAsCallbackOf } from '../../store/transaction/enclosi
 import { forbidsWrites, refusals } from '../../store/transaction/outside-write.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { sharedConnections } from './drivers.ts'
+import { staleWriteError } from './unfenced-writes.ts'
 import { wrap, wrapOnce } from './wrap-once.ts'
 
 /** Matches the start of a write up to its table, which contains no values. */
@@ -69,15 +70,17 @@ export function refusalOf(
   return isWrite(text, dialect) ? outsideWriteError(scope, text) : undefined
 }
 
-/** Guards asynchronous methods whose first argument is a statement. `scopeOf` returns the transaction that they bypass. */
+/** Guards asynchronous methods whose first argument is a statement. `scopeOf` returns the transaction that they bypass, and `isOnRoot` whether they may be outside any fence. */
 export function guardMethods(
   target: object,
   methods: readonly string[],
   scopeOf: (self: object) => OwnScope | undefined,
+  isOnRoot = (_self: object) => false,
 ): void {
   for (const method of methods)
     wrapOnce('outside writes', target, method, (call, self, given) => {
-      const refusal = refusalOf(scopeOf(self), given[0])
+      const refusal =
+        refusalOf(scopeOf(self), given[0]) ?? (isOnRoot(self) ? staleWriteError(given[0]) : undefined)
       return refusal === undefined ? call(self, given) : Promise.reject(refusal)
     })
 }
@@ -87,7 +90,7 @@ export function guardPgPoolQuery(root: object, pool: object): void {
   const roots = addRoot(pool, root)
   if (roots === undefined) return
   wrap(pool, 'query', (call, self, given) => {
-    const refusal = refusalOf(callbackOn(roots), given[0])
+    const refusal = refusalOf(callbackOn(roots), given[0]) ?? staleWriteError(given[0])
     return refusal === undefined ? callOutside(call, self, given) : failQuery(refusal, given)
   })
 }
@@ -153,7 +156,12 @@ function failQuery(error: Error, given: readonly unknown[]): unknown {
 export function guardPglite(root: object, db: object): void {
   const roots = addRoot(db, root)
   if (roots === undefined) return
-  guardMethods(db, ['query', 'exec'], () => callbackOn(roots))
+  guardMethods(
+    db,
+    ['query', 'exec'],
+    () => callbackOn(roots),
+    () => true,
+  )
   wrap(db, 'transaction', (call, self, [work, ...rest]) => {
     const scope = callbackOn(roots)
     if (scope === undefined) return call(self, [work, ...rest])
@@ -176,6 +184,8 @@ export function guardSqlite(root: object, db: object): void {
     const scope = callbackOn(roots)
     const refusal = refusalOf(scope, text, 'sqlite')
     if (refusal !== undefined && !isUsedBy(scope as OwnScope, db)) throw refusal
+    const stale = staleWriteError(text, 'sqlite')
+    if (stale !== undefined && !Object(db).inTransaction && !Object(db).isTransaction) throw stale
   }
   wrap(db, 'exec', (call, self, given) => {
     check(given[0])

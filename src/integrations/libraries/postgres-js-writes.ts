@@ -1,7 +1,9 @@
 /** Finds the writes that a callback makes past its `tx` on postgres.js. Each `sql` object has its own query handler. */
+
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { addRoot, callbackOn, openedBy, refusalOf, rootsOf } from './outside-writes.ts'
 import type { PostgresJs } from './postgres-js-transaction.ts'
+import { lostLock, staleWriteError } from './unfenced-writes.ts'
 import { wrap, wrapOnce } from './wrap-once.ts'
 
 type Sql = Pick<PostgresJs, 'unsafe'>
@@ -14,7 +16,12 @@ export function guardPostgresJs(root: object, sql: Sql): void {
   wrapOnce('outside writes', Object.getPrototypeOf(example), 'run', (call, self, given) => {
     const query = self as Query
     const scope = openedBy.get(query.handler) ?? callbackOn(rootsOf.get(query.handler))
-    const refusal = scope && refusalOf(scope, textOf(query))
+    const isStale = rootsOf.has(query.handler) && lostLock() !== undefined
+    const refusal = scope
+      ? refusalOf(scope, textOf(query))
+      : isStale
+        ? staleWriteError(textOf(query))
+        : undefined
     return refusal === undefined ? call(self, given) : query.reject(refusal)
   })
   guardOpeners(sql, () => callbackOn(roots))

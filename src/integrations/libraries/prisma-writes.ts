@@ -4,6 +4,7 @@
  * On SQLite, it also protects the writes of other requests. Prisma has one connection there, so a write outside any
  * transaction would become part of the one that Holdfast has open, and be rolled back with it. They take turns instead.
  */
+
 import { isOpening } from '../../api/adapter/begin-settings.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import { type Method, membersOf } from '../../store/orm/members.ts'
@@ -15,6 +16,7 @@ import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { addRoot, callbackOn, outsideWriteError } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { idOf, type PrismaHandle, type PrismaRequest } from './prisma-transaction.ts'
+import { lostLock } from './unfenced-writes.ts'
 import { wrap } from './wrap-once.ts'
 
 const MODEL_WRITE = /^(?:create|update|upsert|delete)/
@@ -56,6 +58,8 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
     const scope = transaction?.kind === 'itx' ? openedBy.get(transaction.id) : callbackOn(roots)
     if (forbidsWrites(scope) && writes())
       return Promise.reject(outsideWriteError(scope, undefined, clientMethod))
+    const loss = transaction?.kind === 'itx' ? undefined : lostLock()
+    if (loss !== undefined && writes()) return Promise.reject(loss)
     const waits =
       inTurn !== undefined &&
       transaction === undefined &&

@@ -10,6 +10,7 @@ import { watch } from '../../store/orm/watch.ts'
 import { forbidsWrites } from '../../store/transaction/outside-write.ts'
 import { addRoot, callbackOn, openedBy, outsideWriteError, refusalOf } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
+import { lostLock } from './unfenced-writes.ts'
 import { wrap } from './wrap-once.ts'
 
 const name = 'Sequelize'
@@ -107,6 +108,8 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
 
 /** The hook does not get the SQL, which Sequelize passes to the query's `run`. */
 function guardQuery(roots: ReadonlySet<object>, { transaction, type }: QueryOptions, query: object): void {
+  const loss = !transaction && WRITE.test(type) ? lostLock() : undefined
+  if (loss !== undefined) throw loss
   const scope = callbackOn(roots)
   if (scope === undefined) return
   let outermost = transaction

@@ -15,6 +15,7 @@ import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { reopen } from './drivers.ts'
 import { addRoot, callbackOn, guardMethods, isUsedBy } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
+import { lostLock } from './unfenced-writes.ts'
 import { definerOf, wrap } from './wrap-once.ts'
 
 const name = 'TypeORM'
@@ -112,8 +113,8 @@ function guardRunners(source: DataSource & { readonly driver: Driver }): void {
   wrap(source, 'createQueryRunner', (call, self, given) => {
     const runner = call(self, given) as object
     const scope = callbackOn(roots)
-    if (scope !== undefined)
-      guardMethods(runner, ['query'], source.options.type === 'postgres' ? () => scope : bypassed)
+    if ((scope ?? lostLock()) !== undefined)
+      guardMethods(runner, ['query'], source.options.type === 'postgres' ? () => scope : bypassed, () => true)
     return runner
   })
 }

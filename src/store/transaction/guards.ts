@@ -16,6 +16,8 @@ export interface GuardSource {
   readonly hasEnded: boolean
   guard(store: Store, mode: TransactionOptions): Guard<OwnScope> | undefined
   guardLibrary(): LibraryGuard | undefined
+  /** Returns an error if the caller is known to have lost its right to write. */
+  lossOf?(): Error | undefined
 }
 
 const sources = sharedByCopies('guards', () => new AsyncVariable<readonly GuardSource[]>())
@@ -28,6 +30,13 @@ export function runGuarded<T>(source: GuardSource, work: () => T): T {
 export function guardSources(): GuardSource[] | undefined {
   const running = sources.get()?.filter(({ hasEnded }) => !hasEnded)
   return running?.sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
+}
+
+/** A single statement cannot be guarded, but it need not be sent after a loss. */
+export function knownLoss(): Error | undefined {
+  return sources
+    .get()
+    ?.reduce<Error | undefined>((loss, one) => loss ?? (one.hasEnded ? undefined : one.lossOf?.()), undefined)
 }
 
 /** Returns the guards of a transaction that the caller is about to open. */

@@ -3,6 +3,7 @@ import { createLocks } from 'holdfast/lock'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
+import { aborted } from '../../../../src/core/time/abort.ts'
 import type { Work } from '../libraries.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
 
@@ -31,6 +32,26 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     inEmptyContext(async () => {
       await locks.forceRelease(name)
       await locks.withLock(name, () => on.hf.transaction(() => {}))
+    })
+
+  // Holdfast cannot see the statements of a library that it does not know. Prisma 8 sends them on a connection that
+  // looks like one of Holdfast's own.
+  if (!/^(custom|prisma 8)$/.test(setup.name))
+    it('refuses a single write once the lock is lost, but no read and no fenced transaction', async () => {
+      const before = await count()
+      const write = async () => insert(on.db.root)
+      await locks.withLock('single', write)
+      let outcomes: unknown[] = []
+      async function continueAfterLoss({ signal }: { signal: AbortSignal }) {
+        await inEmptyContext(() => locks.forceRelease('single'))
+        await aborted(signal)
+        const refusal: Foreign = await write().catch((error) => error.cause ?? error)
+        await on.db.raw(on.db.root, 'select 1')
+        await on.hf.transaction(insert)
+        outcomes = [refusal?.code, await count()]
+      }
+      await locks.withLock('single', continueAfterLoss, { ttlMs: 300 }).catch(() => {})
+      expect(outcomes).toEqual(['LOCK_LOST', before + 2])
     })
 
   // Holdfast cannot see the transactions of a library that it does not know, or that has no callback for them.
