@@ -345,7 +345,7 @@ def test_publishes_a_payload_of_500_levels_and_no_deeper_one(stack):
 def test_stores_the_subject_and_the_retention_of_an_event_as_typescript_does(stack):
     with stack.transaction() as db:
         publish(db, "t", "e", 1, key="k", subject="customer/zoë", retention_ms=False)
-        [(headers,)] = db.execute("select headers from holdfast_outbox").fetchall()
+        [headers] = db.execute("select headers from holdfast_outbox").fetchone()["row"]
     assert headers == '{"holdfast-retention":"31557600000000,","holdfast-subject":"hRFwkmTrjgR7gU_gDClH84"}'
 
 
