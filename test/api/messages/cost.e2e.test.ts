@@ -63,7 +63,11 @@ it('wakes the workers of other processes without polls, even after the listener 
   const web = await freshShop('postgres')
   const [mover, reader] = [openShop(web.url), openShop(web.url)]
   for (const [name, { hf, orders }] of Object.entries({ mover, reader }))
-    await hf.worker([orders.consumer(name, { placed: (tx) => record(tx, name) })], { queue: NO_POLL }).start()
+    await hf
+      .worker([orders.consumer(name, { placed: (tx) => record(tx, name) }, { from: 'earliest' })], {
+        queue: NO_POLL,
+      })
+      .start()
   const has = (length: number) => until(async () => (await web.effects()).length === length)
   await place(web, 1)
   await has(2)
