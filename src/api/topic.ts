@@ -310,7 +310,7 @@ const Definition = v.object({
   subject: v.optional(functionOf<SubjectOption>()),
   order: v.optional(oneOf('publish', 'commit'), 'publish'),
   maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
-  retentionMs: v.optional(lifetimeOrForever, EVENT_RETENTION_MS),
+  retentionMs: v.optional(lifetimeOrForever({ mayBeZero: true }), EVENT_RETENTION_MS),
   maxRetentionMs: v.optional(lifetimeMs),
   broker: v.optional(storedName()),
   encode: v.optional(functionOf<Encode<unknown>>()),

@@ -60,9 +60,11 @@ const perMs = valueThat<number>(
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
 )
 
+const workRetentionMs = v.optional(lifetimeOrForever({ mayBeZero: false }))
+
 export const WorkSchema = v.object({
-  retentionMs: v.optional(lifetimeOrForever),
-  failureRetentionMs: v.optional(lifetimeOrForever),
+  retentionMs: workRetentionMs,
+  failureRetentionMs: workRetentionMs,
   totalTimeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   progress: v.optional(standardSchema),

@@ -287,11 +287,13 @@ export const lifetimeMs = v.pipe(
 )
 
 /** Like `lifetimeMs`, but `false` means forever. */
-export const lifetimeOrForever = v.pipe(
-  valueThat<number | false>(
-    'false, or a number of milliseconds above 0',
-    (ms) => ms === false || (Number.isFinite(ms) && Number(ms) > 0),
-  ),
-  v.transform((ms) => ms || FOREVER_MS),
-  lifetimeMs,
-)
+export function lifetimeOrForever({ mayBeZero }: { readonly mayBeZero: boolean }) {
+  return v.pipe(
+    valueThat<number | false>(
+      `false, or a number of milliseconds${mayBeZero ? ', 0 or more' : ' above 0'}`,
+      (ms) => ms === false || (Number.isFinite(ms) && (Number(ms) > 0 || (mayBeZero && ms === 0))),
+    ),
+    v.transform((ms) => (ms === false ? FOREVER_MS : ms)),
+    lifetimeMs,
+  )
+}
