@@ -62,11 +62,7 @@ it.each<[string, StandardSchemaV1, unknown]>([
     z.object({ lines: z.array(N.transform((line) => new Opaque(line))) }),
     { lines: [{ n: 2 }] },
   ],
-  [
-    'a step that renames all fields',
-    z.preprocess(shouting, z.object({ N: z.number() })),
-    { n: 1 },
-  ],
+  ['a step that renames all fields', z.preprocess(shouting, z.object({ N: z.number() })), { n: 1 }],
   [
     'a result that lists the fields',
     z.any().transform((row) => Object.keys(row)),
