@@ -22,6 +22,7 @@ import type { JournalWriter, PendingWrites } from './journal.ts'
 interface Run {
   readonly row: WorkRow
   readonly over: boolean
+  readonly calls: object
   readonly writer: JournalWriter
   readonly env: {
     readonly dry: boolean
@@ -36,6 +37,7 @@ interface Run {
 /** The members of `RunningStep` that this file needs. */
 interface Attempt {
   readonly state: string
+  readonly hasEnded: boolean
   readonly signal: AbortSignal
 }
 
@@ -45,11 +47,14 @@ interface Reports {
   /** The highest order that is stored or on its way to the store. 0 if there is none. */
   stored: number
   pending?: { readonly writes: PendingWrites; text: string | null; order: number }
+  /** A later report of an attempt that the run no longer waits for. It counts if that attempt succeeds after all. */
+  late?: { readonly text: string | null } | undefined
 }
 
 const ORDERS_PER_OUTCOME = 2 ** 24
 
-const reportsOfRun = new WeakMap<Run, Reports>()
+/** The key is the run's `calls`, by which a late attempt knows its run. */
+const reportsOfRun = new WeakMap<object, Reports>()
 
 /** Reports from the code between a saga's calls. @throws PAYLOAD_INVALID */
 export function reportBetweenCalls(run: Run, value: unknown): void {
@@ -74,16 +79,30 @@ export function reportInAttempt(run: Run, attempt: Attempt, value: unknown): voi
   const text = encode(run, value)
   function writeIfCurrent(): void {
     // The code of an attempt that has ended or timed out may still be running beside later ones.
-    if (attempt.state === 'running' && !attempt.signal.aborted) write(run, text, 1)
+    if (attempt.state === 'running' && !attempt.signal.aborted && !run.over) write(run, text, 1)
+    else if (!attempt.hasEnded) reportsOf(run).late = { text }
   }
   const scope = enclosingScopes().at(-1)
   if (scope === undefined) writeIfCurrent()
   else scope.afterCommit(writeIfCurrent)
 }
 
+/** Takes over the last report of an attempt whose late success `run` has accepted. `calls` identifies the attempt's run. */
+export function adoptReport(run: Run, calls: object): void {
+  const reports = reportsOfRun.get(calls)
+  const last = reports?.late ?? reports?.pending
+  if (last !== undefined) write(run, last.text, 1)
+}
+
+/** Writes the run's last report again with its end, in case a failover has lost it. */
+export function repeatReport(run: Run): void {
+  const last = reportsOfRun.get(run.calls)?.pending
+  if (last !== undefined) write(run, last.text, 1)
+}
+
 function reportsOf(run: Run): Reports {
-  const reports = reportsOfRun.get(run) ?? { made: 0, stored: run.row.progressOrder }
-  reportsOfRun.set(run, reports)
+  const reports = reportsOfRun.get(run.calls) ?? { made: 0, stored: run.row.progressOrder }
+  reportsOfRun.set(run.calls, reports)
   return reports
 }
 
@@ -103,6 +122,7 @@ function write(run: Run, text: string | null, minOrder: number): void {
   if (run.over || run.env.dry) return
   const reports = reportsOf(run)
   const writes = run.writer.pending()
+  reports.late = undefined
   reports.stored = Math.max(reports.stored, minOrder)
   if (reports.pending?.writes === writes) {
     Object.assign(reports.pending, { text, order: reports.stored })

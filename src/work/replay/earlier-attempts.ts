@@ -6,6 +6,7 @@
 import { linkSignals } from '../../core/time/abort.ts'
 import { type Attempt, type AttemptBasis, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
 import { hasTransactions } from '../journal/job-transactions.ts'
+import { adoptReport } from '../journal/progress.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
 import { never } from './active-calls.ts'
 import { retryStatement } from './retry-statement.ts'
@@ -34,6 +35,7 @@ export class EarlierAttempts {
       const isValid = this.#hasSameOutcomes(attempt) && (await this.#hasSurvived(basis))
       forgetAttempt(attempt)
       if (!isValid) continue
+      adoptReport(this.#run, attempt.calls)
       const { attempts, calls } = this.#run
       attempts.open.track({ key, calls, limitAtMs, running, basis, success, call: this.#call })
       return success

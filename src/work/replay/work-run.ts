@@ -35,6 +35,7 @@ import { describePhase } from '../../participant/step.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { JournalWriter, PendingWrites } from '../journal/journal.ts'
 import { hasServerRun } from '../journal/premises.ts'
+import { repeatReport } from '../journal/progress.ts'
 import { offerToOtherRunners, replayDelayMs } from '../rows/mismatches.ts'
 import {
   type CallRow,
@@ -342,6 +343,7 @@ export class WorkRun {
 
   async end(ended: WorkEnd): Promise<void> {
     if (this.#over) return
+    repeatReport(this)
     this.attempts.recordRunningAtEnd({ includesOpen: false })
     const hasRunningAttempts = this.attempts.runningAtEnd.length > 0
     const held = hasRunningAttempts && this.env.definition.isLimited

@@ -162,6 +162,24 @@ describe.each(inThisRun(storeKinds))('progress on %s', (kind) => {
     expect(await job.progress()).toBe(1_000)
   })
 
+  it('keeps the last report of an attempt that succeeds after its timeout', async () => {
+    const { hf } = await open()
+    const retry = { maxAttempts: 2, initialDelayMs: 60_000, maxDelayMs: 60_000 }
+    const load = hf.job(
+      'import',
+      async (_: undefined, { id, report }): Promise<void> => {
+        report(1)
+        await until(async () => (await load.get(id).state()) === 'retrying')
+        report(2)
+      },
+      { progress: v.number(), timeoutMs: 20, retry },
+    )
+    await hf.worker([load], { abandonTimeoutMs: 20 }).start()
+    const job = await load.start(hf)
+    await job.result()
+    expect(await job.progress()).toBe(2)
+  })
+
   it('throws for a value that does not fit the schema, and stores no field that it strips', async () => {
     const { hf } = await open()
     const checkout = hf.saga(
