@@ -28,6 +28,8 @@ import { AWAITS_ITS_TURN } from '../rows/debounce.ts'
 import { CRASHES_MAX, type Holder, isCurrent } from '../rows/holders.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { readSignals, type Signal } from '../rows/signals.ts'
+import { JOURNALS_BYTES_MAX, journalBytesOf, SMALL_JOURNAL_BYTES } from '../rows/sizes.ts'
+import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
 import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
 import { storeMissingKeyLimits } from './missing-key-limits.ts'
@@ -94,7 +96,7 @@ export async function claimScheduled(store: Store, options: ClaimOptions): Promi
   )
   const query = <R extends object>(statement: Sql | string) =>
     store.autocommit<R>(statement as Sql, { urgent: true, readOnly: !store.dialect.writableCte })
-  return withJournals(primaryReader({ store, query }), rows)
+  return withJournals(primaryReader({ store, query }), await withinBudget(store, options.holder, rows))
 }
 
 /**
@@ -113,6 +115,7 @@ export function claimOwn(store: Store, holder: Holder, ids: readonly string[]): 
   const isOwn = sql`id in (${own})`
   return store.transaction(
     async (tx) => {
+      // These journals need no budget, because this runner has had them all in memory.
       const rows = await tx.query<HeldRow>(hold(store, holder, isOwn))
       await markUnknown(tx, rows)
       const claimed = await withJournals(tx, rows)
@@ -325,7 +328,7 @@ async function markHeld(
   return picked.flatMap(({ id }) => byId.get(id) ?? [])
 }
 
-export interface HeldRow extends StoredItem, Record<'has_journal', unknown> {}
+export interface HeldRow extends StoredItem, Record<'journal_bytes', unknown> {}
 
 /**
  * Returns the UPDATE that marks the items as held by this runner. It changes nothing if the runner's lease
@@ -340,7 +343,10 @@ export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
     from ${table('work_signal')} as e
     where e.incarnation = s.incarnation
     limit 1`
-  const hasJournal = dialect.singleWriter ? sql`1` : sql`(epoch > 1 or (${anySignal}) is not null)::integer`
+  // On SQLite, RETURNING does not know the table's alias.
+  const journalBytes = dialect.singleWriter
+    ? journalBytesOf(store, table('work'))
+    : sql`case when epoch > 1 or (${anySignal}) is not null then ${journalBytesOf(store, sql`s`)} end`
   // The timeout of a debounced item begins with its first claim, so its deadline moves by the time that it has waited.
   return sql`
     update ${table('work')} as s
@@ -359,7 +365,36 @@ export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
       held_epoch = ${holder.leaseEpoch}
     where ${isPicked}
       and ${isCurrent(store, holder)}
-    returning ${WORK_COLUMNS}, ${hasJournal} as has_journal`
+    returning ${WORK_COLUMNS}, ${journalBytes} as journal_bytes`
+}
+
+/** Returns the items whose journals one read may load, and makes the others due again. */
+export async function withinBudget(
+  store: Store,
+  holder: Holder,
+  rows: readonly HeldRow[],
+): Promise<readonly HeldRow[]> {
+  let totalBytes = 0
+  const excess = new Set(
+    rows.filter(({ journal_bytes }) => {
+      const isOver = totalBytes >= JOURNALS_BYTES_MAX && Number(journal_bytes) > SMALL_JOURNAL_BYTES
+      totalBytes += Number(journal_bytes)
+      return isOver
+    }),
+  )
+  if (excess.size === 0) return rows
+  const handBack = sql`
+    update ${store.table('work')}
+    set held_epoch = null, ${setWoken(store)}
+    where ${store.dialect.isOneOf(
+      sql`id`,
+      'text',
+      [...excess].map(({ id }) => id),
+    )}
+      and ${unindexed(sql`holder = ${holder.owner} and held_epoch = ${holder.leaseEpoch}`)}`
+  await store.autocommitExecute(handBack, { urgent: true })
+  for (const name of new Set([...excess].map((row) => row.name))) wakeRunner(store, name)
+  return rows.filter((row) => !excess.has(row))
 }
 
 /**
@@ -370,8 +405,8 @@ export async function withJournals(
   tx: Pick<Transaction, 'store' | 'query'>,
   rows: readonly HeldRow[],
 ): Promise<ClaimedItem[]> {
-  const isLoaded = ({ has_journal, kind, crashes }: HeldRow) =>
-    Number(has_journal) === 1 && (kind === 'job' || Number(crashes) < CRASHES_MAX)
+  const isLoaded = ({ journal_bytes, kind, crashes }: HeldRow) =>
+    journal_bytes !== null && (kind === 'job' || Number(crashes) < CRASHES_MAX)
   const wanted = rows.filter(isLoaded).map(({ incarnation }) => Number(incarnation))
   const [calls, signals] = await Promise.all([readCalls(tx, wanted), readSignals(tx, wanted)])
   return rows.map((stored) => {

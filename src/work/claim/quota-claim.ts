@@ -23,7 +23,7 @@ import { inIndex } from '../rows/conditions.ts'
 import { type Holder, selectHeldWork } from '../rows/holders.ts'
 import { WORK_COLUMNS } from '../rows/work-columns.ts'
 import { lockHeadsOfKeys, lockMostUrgent, selectTopRank } from './candidates.ts'
-import { type ClaimedItem, type HeldRow, hold, lockIdOf, withJournals } from './claim.ts'
+import { type ClaimedItem, type HeldRow, hold, lockIdOf, withinBudget, withJournals } from './claim.ts'
 import type { DueKind } from './poll.ts'
 import { SUSPECT_CRASHES } from './scheduler.ts'
 
@@ -77,10 +77,8 @@ export async function claimQuotas(
     if (isHoldfastError(error, 'LOCK_TIMEOUT') && limitsKeys(options.quotas)) return []
     throw error
   }
-  return withJournals(
-    primaryReader({ store, query }),
-    rows.toSorted((a, b) => Number(a.turn) - Number(b.turn)),
-  )
+  const inTurn = rows.toSorted((a, b) => Number(a.turn) - Number(b.turn))
+  return withJournals(primaryReader({ store, query }), await withinBudget(store, options.holder, inTurn))
 }
 
 interface ClaimedRow extends HeldRow {
@@ -88,7 +86,7 @@ interface ClaimedRow extends HeldRow {
   readonly turn: unknown
 }
 
-const CLAIMED = sql`${WORK_COLUMNS}, has_journal, turn`
+const CLAIMED = sql`${WORK_COLUMNS}, journal_bytes, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 

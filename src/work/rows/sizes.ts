@@ -10,6 +10,24 @@ const READ_BYTES_MAX = 2 * 1024 * 1024
 export const SAGA_MIB_MAX = 32
 export const SAGA_BYTES_MAX = SAGA_MIB_MAX * 1024 * 1024
 
+/** A claim loads no further large journal once it has this much. */
+export const JOURNALS_BYTES_MAX = 8 * 1024 * 1024
+export const SMALL_JOURNAL_BYTES = 64 * 1024
+
+/** Returns the size of the results and signals that a replay of `item` loads. */
+export function journalBytesOf({ table }: Store, item: Sql): Sql {
+  return sql`(
+    select coalesce(sum(octet_length(c.result)), 0)
+    from ${table('work_call')} as c
+    where c.incarnation = ${item}.incarnation
+      and c.kind <> 'job-transaction'
+  ) + (
+    select coalesce(sum(octet_length(e.payload)), 0)
+    from ${table('work_signal')} as e
+    where e.incarnation = ${item}.incarnation
+  )`
+}
+
 /** Smaller signals are not counted, so sending one does not read the saga's other signals. */
 const LARGE_SIGNAL_BYTES = 1_024
 

@@ -32,6 +32,17 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(await index.get('text-79').result()).toBe(MEGABYTE.length)
   })
 
+  it('resumes sagas with large journals in portions', async () => {
+    const { hf, survives, execute, upload } = await open()
+    const sagas = await upload.startMany(hf, Array(20).fill({ input: undefined }))
+    for (const saga of sagas) for (let n = 0; n < 10; n++) await saga.signal('part')
+    await hf.worker([upload]).drain()
+    await execute(sql`update ${table('work_signal')} set payload = ${JSON.stringify(MEGABYTE)}`)
+    for (const saga of sagas) await saga.signal('done')
+    expect(await survives(80)).toBe(true)
+    await Promise.all(sagas.map((saga) => saga.result()))
+  })
+
   /** Returns a waiting saga with 80 MB of signals, which only an earlier release could store. */
   async function openWithLargeMailbox() {
     const shop = await open()
