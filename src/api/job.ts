@@ -151,8 +151,7 @@ export interface JobDefinition<Tx, Input, Output, Progress = unknown> extends Wo
    * start has then committed when the promise resolves.
    *
    * Inside a callback that has a transaction, only `tx` is accepted. If you pass `hf` inside another job,
-   * every retry of that job starts this one again, unless you use an `id`, a `uniqueKey` or `debounce`.
-   * Without one of them, the call logs a warning, and throws under `alwaysReplay`.
+   * a retry of that job does not repeat a start that has the same input.
    *
    * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The
    * input can hold JSON values, dates, bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, you cannot

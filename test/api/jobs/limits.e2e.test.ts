@@ -160,7 +160,9 @@ it.for([
     const old = hf.job('old', (_: number) => {})
     for (let round = 0; round < 30; round++) {
       await old.startMany(hf, inputs(9))
-      await expect(hf.transaction((tx) => old.start(tx, 0).then(() => Promise.reject(round)))).rejects.toBe(round)
+      await expect(hf.transaction((tx) => old.start(tx, 0).then(() => Promise.reject(round)))).rejects.toBe(
+        round,
+      )
     }
     await client.query('vacuum holdfast.holdfast_work')
 

@@ -243,7 +243,9 @@ describe.each(Object.entries(PROXIES))('behind %s', (title, start) => {
 
     const seen = new Set<string>()
     for (const { shop, outcomes } of await Promise.all(paying)) {
-      const stored = new Set((await query(shop.direct, 'select what from effect')).map((row) => Object(row).what))
+      const stored = new Set(
+        (await query(shop.direct, 'select what from effect')).map((row) => Object(row).what),
+      )
       for (const [what, outcome] of outcomes) {
         seen.add(outcome)
         if (outcome !== 'unknown') expect(outcome).toBe(stored.has(what) ? 'applied' : 'not-applied')
