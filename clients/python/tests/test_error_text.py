@@ -73,6 +73,7 @@ def test_redacts_secrets_from_the_environment_and_in_headers(caplog, monkeypatch
     monkeypatch.setenv("POSTGRES_PASSWORD", "postgres")
     text = "postgres: --auth made-up-4f9a1c7e2b8d6035, Authorization: Basic YWRhOnNlY3JldA=="
     assert "postgres: --auth ***, Authorization: Basic ***" in log_of(caplog, OSError(text))
+    assert "{'x-api-key': '***', 'key': 'a'}" in log_of(caplog, OSError({"x-api-key": "abc", "key": "a"}))
 
 
 @pytest.mark.parametrize("name", ["key", "api-key", "accessKey", "X-Amz-Signature", "X-Amz-Security-Token"])

@@ -17,6 +17,8 @@ const PARAMETER =
 /** The value of an Authorization header. Without the header's name it needs a digit, so that a sentence stays. */
 const AUTHORIZATION =
   /(\bauthorization\W{1,4}(?:bearer|basic) |\bbearer (?=[\w.~+/-]{0,500}\d)(?=[\w.~+/-]{16}))[\w.~+/-]+=*/gi
+/** A quoted value in JSON or in an inspected object, whose name ends like that of a secret. */
+const FIELD = /((?:password|secret|token|api[-_]?key)\\?["']? ?: ?\\?["'])[^"'\\]{1,500}/gi
 /** The name of an environment variable that holds a secret. */
 const SECRET_NAME =
   /(?:PASSWORD|PASSPHRASE|SECRET|TOKEN|KEY|KEY_BASE|CREDENTIALS?|_PASS|_PWD|WEBHOOK(?:_URL)?)$/i
@@ -28,6 +30,7 @@ export function withoutSecrets(text: string): string {
     .replace(CONNECTION_PASSWORD, '$1:***')
     .replace(LOGIN, '$1:***@')
     .replace(PARAMETER, '$1***')
+    .replace(FIELD, '$1***')
     .replace(AUTHORIZATION, '$1***')
 }
 

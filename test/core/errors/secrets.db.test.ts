@@ -49,6 +49,11 @@ it.each([
   [`Authorization: Bearer ${TOKEN}`, 'Authorization: Bearer ***'],
   ['authorization: Basic YWRhOnNlY3JldA==', 'authorization: Basic ***'],
   [`rejected Bearer ${TOKEN}`, 'rejected Bearer ***'],
+  [
+    '{"x-api-key":"abc","password": "d e","user":"ada"}',
+    '{"x-api-key":"***","password": "***","user":"ada"}',
+  ],
+  ["{ accessToken: 'abc', key: 'order-1' }", "{ accessToken: '***', key: 'order-1' }"],
   ['Bearer authentication is required', 'Bearer authentication is required'],
 ])('shows "%s" as "%s"', (text, shown) => {
   expect(withoutSecrets(text)).toBe(shown)
