@@ -40,11 +40,11 @@ function mayBeCleanup({ sagaCalls: { made, code } }: WorkRun): boolean {
   const call = made.at(-1) as MadeCall
   const earlier = made.slice(0, -1).filter(({ path }) => path === call.path)
   if (call.method === 'sleep' || call.method === 'receive') return false
+  if (/\bfinally\b/.test(String(code))) return true
   if (earlier.some((other) => isRepeatOf(call, other))) return false
   // A `catch` around a receive with a timeout is there for that timeout.
   const aborted = earlier.at(-1)
-  const awaitsTimeout = aborted?.method === 'receive' && Object(aborted.given[1]).timeoutMs !== undefined
-  return !awaitsTimeout || /\bfinally\b/.test(String(code))
+  return aborted?.method !== 'receive' || Object(aborted.given[1]).timeoutMs === undefined
 }
 
 /** True for the next round of a loop: it has the same function, and its name begins with the same word. */

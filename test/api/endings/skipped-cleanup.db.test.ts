@@ -29,6 +29,12 @@ const FAULTY: Record<string, Code> = {
     await write(s, 'grant')
     await s.receive('left', { timeoutMs: 9 * HOUR }).finally(() => write(s, 'revoke'))
   },
+  'the second round of a loop': async (s) => {
+    for (const stayMs of [0, 9 * HOUR])
+      await write(s, stayMs ? 'grant' : 'look')
+        .then(() => s.sleep('stay', stayMs))
+        .finally(() => s.step('revoke', nothing))
+  },
   'a catch block that throws again': async (s) => {
     await write(s, 'grant')
     try {
@@ -92,7 +98,7 @@ describe.each(inThisRun(storeKinds))('a call after an abort, on %s', (kind) => {
       })
       await act('work.skip')
       await worker.drain()
-      expect([await handle.state(), await effects()]).toEqual(['cancelled', ['grant']])
+      expect([await handle.state(), (await effects()).at(-1)]).toEqual(['cancelled', 'grant'])
     },
   )
 
