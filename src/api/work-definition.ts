@@ -152,6 +152,8 @@ export function createDefinition<
     `hf.${kind}`,
     maxDelayMs >= periodMs || 'debounce.maxDelayMs must be at least debounce.periodMs',
     !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey cannot be used together',
+    !(options.debounce && options.compensate) ||
+      'debounce and compensate cannot be used together, because nothing would undo a start that was replaced',
   )
   const definition: ResolvedDefinition = { ...given, isLimited: isLimited(options) }
   const { store } = owner
