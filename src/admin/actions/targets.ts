@@ -295,7 +295,7 @@ async function applyToItem(tx: BegunTransaction, request: WorkRequest, id: strin
       throw new HoldfastError('WORK_STATE', {
         reason: 'is being compensated or is about to be, and can no longer receive a signal',
       })
-  } else if ((await cancelIfPossible(tx, { id, isExact: true })) !== true)
+  } else if ((await cancelIfPossible(tx, { id })) !== true)
     throw new HoldfastError('WORK_STATE', {
       reason: 'has reached its point of no return, and cannot be cancelled',
     })

@@ -14,7 +14,7 @@ import type { OutboundMessage } from './message.ts'
  */
 export function* withCausedId(tx: Transaction, message: OutboundMessage): Steps<OutboundMessage> {
   const seeds = message.id === undefined ? yield* seedsIn(tx) : undefined
-  if (seeds === undefined || (seeds.mayRepeat && !seeds.isAlone)) return message
+  if (seeds === undefined || (seeds.mayRepeat && !seeds.skipsRepeats)) return message
   const { topic, key, payload, headers } = message
   const seed = seeds.next(['publish', topic, key, payload, headers?.[CONTEXT_HEADER]])
   return { ...message, id: hashToUuid(seed), isIdUnique: !seeds.mayRepeat }

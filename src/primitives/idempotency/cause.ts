@@ -27,8 +27,11 @@ interface Cause {
 export interface Seeds {
   /** True if an earlier run may have committed the same calls. */
   readonly mayRepeat: boolean
-  /** True if the transaction has been opened just for this call. */
-  readonly isAlone: boolean
+  /**
+   * True if such a call must not take effect again. That is not so in a transaction of the application, because a
+   * later run that commits other writes there needs the starts, events and signals that belong to them.
+   */
+  readonly skipsRepeats: boolean
   next(call: readonly unknown[]): string
 }
 
@@ -52,11 +55,12 @@ export function* seedsIn(tx: Transaction): Steps<Seeds | undefined> {
   const isOnStore = ({ store }: { store: Store }) => engineOf(store) === engineOf(tx.store)
   const open = scopes.findLast(isOnStore)
   const mayRepeat = found.scope === undefined || !isOnStore(found.scope)
-  const prefix = [found.cause.key(), yield* storeIdOf(tx)]
+  const skipsRepeats = mayRepeat && open === undefined && !tx.joined
+  const prefix = [found.cause.key(), yield* storeIdOf(tx), skipsRepeats]
   const outermost = open ?? (tx as Partial<OwnScope>)
   return {
     mayRepeat,
-    isAlone: open === undefined && !tx.joined,
+    skipsRepeats,
     next: (call) => count(found.cause, JSON.stringify([prefix, call]), mayRepeat ? outermost : {}),
   }
 }

@@ -123,7 +123,7 @@ export interface SagaHandle<
    * `cancel` and `start` in one transaction reschedule it.
    *
    * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits,
-   * and the result still holds then, so the transaction can act on it.
+   * and the result still holds then, so the transaction can act on it. Only the first such cancellation returns true.
    * @throws WORK_NOT_FOUND if the saga does not exist
    * @example
    * ```ts

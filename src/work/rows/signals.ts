@@ -243,7 +243,8 @@ export function isPastNoReturn({ table }: Pick<Store, 'table'>, item: Sql): Sql 
 interface Cancelling {
   readonly id: string
   readonly name?: string | undefined
-  readonly isExact: boolean
+  /** Set for a caller's transaction, which may act on the result. Only the first cancellation then returns true. */
+  readonly isInTransaction?: boolean
   /** True if the caller's definition has the option `compensate`, which the saga may have been started without. */
   readonly hasCompensation?: boolean | undefined
 }
@@ -259,16 +260,18 @@ interface Cancelling {
  * cancellation prevents that by locking and changing the item's row. The lock waits for a write in flight,
  * and a later write sees the changed row, whatever its snapshot.
  *
- * The lock delays the item until the transaction ends. Without `isExact`, it is therefore only taken at the
- * commit, which fails if the answer has become wrong. Use that for a transaction that Holdfast can run again.
+ * The lock delays the item until the transaction ends. If Holdfast can run the caller's transaction again, it
+ * therefore takes the lock only at the commit, which fails if the answer has become wrong.
  */
 export async function cancelIfPossible(
   tx: Transaction,
-  { id, name, isExact, hasCompensation }: Cancelling,
+  { id, name, isInTransaction = false, hasCompensation }: Cancelling,
 ): Promise<Delivery> {
   const { table, dialect } = tx.store
   const isChosen = isItem(id, name)
-  const isPossible = sql`ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))}`
+  const locksAtCommit = isInTransaction && !tx.joined && !dialect.singleWriter
+  const isFirst = isInTransaction ? sql`${countCancellations(tx.store)} = 0` : sql`1 = 1`
+  const isPossible = sql`ended_at_ms is null and not ${isPastNoReturn(tx.store, table('work'))} and ${isFirst}`
   const needsRunner = hasCompensation ? sql`1 = 1` : sql`not (${CAN_END_AT_ONCE})`
   const lock = sql`select 1 from ${table('work')} where id = ${id}${dialect.forUpdate()}`
   // Between two of these statements, another transaction may start the item, or replace it by a new one with the
@@ -276,7 +279,7 @@ export async function cancelIfPossible(
   // leave its id taken, so that a start after this cancellation would do nothing.
   for (;;) {
     if (!hasCompensation && (await endBeforeBegin(tx, isChosen))) return true
-    const maySend = !isExact || (await tx.query(lock)).length > 0
+    const maySend = locksAtCommit || (await tx.query(lock)).length > 0
     const receiver = sql`${isChosen} and ${isPossible} and ${needsRunner}`
     if (maySend && (await insertFor(tx, receiver, CANCELLATION)) > 0) break
     const [found] = await tx.query<{ is_possible: unknown }>(sql`
@@ -291,12 +294,12 @@ export async function cancelIfPossible(
   await tx.execute(
     sql`update ${table('work')} set dedup = null where id = ${id} and ${sql.raw(TAKES_STARTS)} is not null`,
   )
-  if (isExact) await markCancelled(tx, sql`id = ${id}`)
-  else tx.beforeCommit(confirmCancellations, id)
+  if (locksAtCommit) tx.beforeCommit(confirmCancellations, id)
+  else await markCancelled(tx, sql`id = ${id}`)
   return true
 }
 
-/** Locks the cancelled items. If one has passed its point of no return by now, the transaction must run again. */
+/** Locks the cancelled items. If one has passed its point of no return or was cancelled by now, the transaction must run again. */
 async function confirmCancellations(tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table, dialect } = tx.store
   const isChosen = dialect.isOneOf(sql`id`, 'text', ids)
@@ -306,12 +309,22 @@ async function confirmCancellations(tx: Transaction, ids: readonly string[]): Pr
     from ${table('work')}
     where ${isChosen}
       and phase <> 'completed'
+      and ${countCancellations(tx.store)} = 1
       and not ${isPastNoReturn(tx.store, table('work'))}`)
   if (inTime.length < new Set(ids).size)
     throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-      cause: new Error('the cancelled work has passed its point of no return'),
+      cause: new Error('the cancelled work has changed since the call of cancel'),
     })
   await markCancelled(tx, isChosen)
+}
+
+function countCancellations({ table }: Store): Sql {
+  return sql`(
+    select count(*)
+    from ${table('work_signal')} as e
+    where e.incarnation = ${table('work')}.incarnation
+      and e.name = ${CANCEL}
+  )`
 }
 
 function markCancelled(tx: Transaction, isChosen: Sql): Promise<number> {

@@ -10,19 +10,20 @@ import { IS_REPLAYED } from '../rows/call-statements.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
 import type { Started } from './insert-starts.ts'
 
-type Kind = Pick<ResolvedDefinition, 'kind' | 'name'>
+type Kind = Pick<ResolvedDefinition, 'kind' | 'name' | 'code'>
 
-/** Makes the start of `run`. It passes over the work that has failed in earlier attempts, and repeats a completed job. */
+/** Makes the start of `run`. It repeats a job that has ended, and passes over failed work that may have been undone. */
 export async function startForRun(
   store: Store,
-  { kind, name }: Kind,
+  { kind, name, code }: Kind,
   start: () => Promise<Started>,
 ): Promise<Started> {
   for (;;) {
     const started = await start()
     if (!started.isRepeat) return started
-    if (started.phase === 'failed' || started.phase === 'cancelled') continue
-    if (kind === 'job' && started.phase === 'completed') await runAgain(store, name, started)
+    const hasFailed = started.phase === 'failed'
+    if (hasFailed && (typeof code === 'function' || code.onFailure !== undefined)) continue
+    if (kind === 'job' && (hasFailed || started.phase === 'completed')) await runAgain(store, name, started)
     return started
   }
 }
@@ -46,7 +47,7 @@ export function freshResult<Output>(
 }
 
 /**
- * Runs a completed job once more, for an attempt that polls it. The job keeps its idempotency key and its named
+ * Runs a job that has ended once more, for an attempt that polls it. The job keeps its idempotency key and its named
  * transactions, as if a failover had lost its end.
  */
 async function runAgain(store: Store, name: string, { id, incarnation = 0 }: Started): Promise<void> {
@@ -59,6 +60,8 @@ async function runAgain(store: Store, name: string, { id, incarnation = 0 }: Sta
           epoch = epoch + 1,
           ${setWoken(store)},
           output = null,
+          reason = null,
+          cause = null,
           ended_at_ms = null,
           deadline_at_ms = null,
           kept_ms = 0,
@@ -66,7 +69,7 @@ async function runAgain(store: Store, name: string, { id, incarnation = 0 }: Sta
           dedup = null
         where id = ${id}
           and incarnation = ${incarnation}
-          and phase = 'completed'
+          and phase in ('completed', 'failed')
           and held_epoch is null
           and is_erased = 0`)
       if (reopened > 0)

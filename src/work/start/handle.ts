@@ -127,13 +127,12 @@ export function workHandle<Output>(
       const [on, unexpected] = splitTx(store, given)
       return change(`${kind}.cancel`, on, ['cancel', id], () => {
         checkArguments(`${kind}.cancel`, unexpected === undefined || 'the only argument is tx')
-        const delaysNobody = isHoldfast(on) || store.dialect.singleWriter
         return (tx) =>
           cancelIfPossible(tx, {
             id,
             hasCompensation: of?.hasCompensation,
             name: of?.name,
-            isExact: delaysNobody || tx.joined,
+            isInTransaction: !isHoldfast(on),
           })
       })
     },
@@ -158,7 +157,7 @@ export function workHandle<Output>(
         return async (tx) => {
           await checkSignal('saga.signal', of?.signals, name, payload)
           const seeds = signalId === undefined ? await runSteps(seedsIn(tx)) : undefined
-          if (!seeds?.mayRepeat) return insertIfReceivable(tx, signal)
+          if (!seeds?.skipsRepeats) return insertIfReceivable(tx, signal)
           return insertIfReceivable(tx, { ...signal, id: hashToUuid(seeds.next(['signal', id, name, text])) })
         }
       })

@@ -20,6 +20,7 @@ import { runningStep } from '../attempts/single-attempt.ts'
 import { inIndex } from '../rows/conditions.ts'
 import { startDebounced } from '../rows/debounce.ts'
 import { INPUT_CHECK, type NewItem, type WorkPhase } from '../rows/rows.ts'
+import { isCancelRequested } from '../rows/signals.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { encodeWorkValue, hashValue } from '../rows/value.ts'
 import { hasOutput, withMissingFields } from './input-schema.ts'
@@ -34,6 +35,8 @@ export interface Started {
   readonly startedAtMs?: number
   /** The phase of the existing item, if the start was deduplicated. */
   readonly phase?: WorkPhase
+  /** True if somebody has asked the existing item to cancel. */
+  readonly isCancelled?: boolean
   /** True if an earlier attempt of the caller has made this start. See caused-starts.ts. */
   readonly isRepeat?: boolean
 }
@@ -49,6 +52,7 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
   readonly incarnation: unknown
   readonly input_check: unknown
   readonly is_free: unknown
+  readonly is_cancelled: unknown
   /** The stored input. It is read only if its hash differs from that of the new start. */
   input?: string | null
 }
@@ -84,6 +88,7 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
           isNew: false,
           incarnation: Number(found.incarnation),
           phase: found.phase,
+          isCancelled: Number(found.is_cancelled) === 1,
         })
       else yield* refuse(tx, items, outcomes, item, difference, found.id === item.id)
     }
@@ -116,8 +121,9 @@ function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existi
     select
       id, name, phase, incarnation, input_hash, input_check,
       case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
-      case when ${IS_FREE} then 1 else 0 end as is_free
-    from ${table('work')}`
+      case when ${IS_FREE} then 1 else 0 end as is_free,
+      case when phase = 'cancelled' or (phase <> 'completed' and ${isCancelRequested(tx.store)}) then 1 else 0 end as is_cancelled
+    from ${table('work')} as s`
   const ids = items.map(({ id }) => id)
   const keys = items.flatMap(({ uniqueKey }) => uniqueKey ?? [])
   const withKey = sql`

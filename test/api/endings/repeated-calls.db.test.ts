@@ -4,6 +4,7 @@ import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { freshShop, record } from '../messages/shop.ts'
 import { ADA, HOUR, refuse, retry } from './shop.ts'
 
@@ -36,7 +37,6 @@ async function openWorld(kind: StoreKind) {
         CUSTOMERS.map((input) => ({ input })),
       ),
     'a start with a unique key': each((customer) => unique.start(hf, customer)),
-    'a start in hf.transaction': each((customer) => hf.transaction((tx) => charge.start(tx, customer))),
     'a start in another store': each((customer) => elsewhere.start(other.hf, customer)),
     publish: each((id) => orders.publish(hf, 'placed', { id, n: 1 })),
     signal: each((customer) => signal('pay', customer)),
@@ -85,7 +85,6 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
     'concurrent starts',
     'startMany',
     'a start with a unique key',
-    'a start in hf.transaction',
     'a start in another store',
     'publish',
     'signal',
@@ -155,14 +154,37 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
     expect(new Set(world.charges).size).toBe(12)
   })
 
-  it('publishes again if the event belongs to a transaction that it commits again', async () => {
+  it('repeats the starts and events of a transaction that it commits again, which may have other writes', async () => {
     const world = await openWorld(kind)
-    const sync = () =>
-      world.hf.transaction((tx) =>
-        record(tx, 'price').then(() => world.orders.publish(tx, 'placed', { id: 'a', n: 1 })),
-      )
-    await attempt(world, sync, sync)
-    expect([await world.effects(), world.charges.length]).toEqual([['price', 'price'], 2])
+    const { hf, orders, charge } = world
+    const pay = (order: string) => () =>
+      hf.transaction(async (tx) => {
+        await record(tx, order)
+        await charge.start(tx, 'ada')
+        await orders.publish(tx, 'placed', { id: 'ada', n: 1 })
+      })
+    await attempt(world, pay('first'), pay('second'))
+    expect([await world.effects(), new Set(world.charges).size]).toEqual([['first', 'second'], 4])
+  })
+
+  it('starts work anew that an earlier attempt has cancelled, but only once', async () => {
+    const world = await openWorld(kind)
+    const log: string[] = []
+    const hold = world.hf.saga('hold', async (s) => {
+      await s.step('hold', () => void log.push('hold'), { compensate: () => void log.push('release') })
+      await s.receive('paid')
+    })
+    await world.hf.worker([hold]).start()
+    const start = () => hold.start(world.hf, undefined)
+    const withdraw = async () => {
+      const handle = await start()
+      await until(() => log.length === 1)
+      await handle.cancel()
+    }
+    await attempt(world, withdraw, start, start)
+    await until(() => log.length === 3)
+    const holds = (await createAdmin(world.hf).work())?.items.filter(({ name }) => name === 'hold')
+    expect([log.toSorted(), holds?.length]).toEqual([['hold', 'hold', 'release'], 2])
   })
 
   it('repeats no start when an operator retries the job after a week', async () => {
@@ -207,6 +229,20 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
       const bill = async () => Promise.all((await world.calls.startMany()).map((handle) => handle.result()))
       await attempt(world, bill, bill)
       expect(world.charges).toHaveLength(3)
+    })
+
+    it('runs a failed job again under the same idempotency key', async () => {
+      const { hf } = await freshShop(kind)
+      const keys: string[] = []
+      const pay = hf.job('pay', (_, { idempotencyKey }) =>
+        keys.push(idempotencyKey) < 3 ? refuse() : undefined,
+      )
+      const job = hf.job('order', () => pay.run().catch(() => Promise.reject(new Error('503'))), {
+        retry: retry(3),
+      })
+      const handle = await job.start(hf, undefined)
+      await hf.worker([job, pay]).drain()
+      expect([await handle.state(), keys.length, new Set(keys).size]).toEqual(['completed', 3, 1])
     })
 
     it('runs a saga again only if it has failed', async () => {

@@ -64,6 +64,25 @@ describe.each(['Holdfast', 'the application'])('cancel in a transaction of %s', 
   )
 })
 
+it.each(['Holdfast', 'the application'])(
+  'refunds once if two transactions of %s cancel the same saga',
+  async (opener) => {
+    const { hf, url, effects } = await freshShop('postgres')
+    const checkout = hf.saga('checkout', (s) => s.receive('paid'))
+    await checkout.start(hf, undefined, { id: 'order' })
+    await hf.worker([checkout]).drain()
+    const web = await openWeb(url)
+    async function refund(tx: pg.PoolClient) {
+      if (await web.order.cancel(tx)) await tx.query("insert into effect (what) values ('refund')")
+    }
+    const click = () =>
+      opener === 'Holdfast' ? web.hf.transaction(refund as never) : web.ownTransaction(refund)
+    await Promise.all([click(), click(), click()])
+    await click()
+    expect(await effects()).toEqual(['refund'])
+  },
+)
+
 it('fails a transaction whose snapshot is older than the pivot, instead of returning true', async () => {
   const { hf, url } = await freshShop('postgres')
   const [packing, packed, shipped] = [deferred<void>(), deferred<void>(), deferred<void>()]
