@@ -33,6 +33,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   outbox_key_queue: { key: ['name', 'key_queue'], near: ['due_at_ms'] },
   dead_letter: { key: ['id'], past: ['failed_at_ms'] },
   inbox_attempt: { key: ['scope', 'id'], past: ['started_at_ms'] },
+  inbox_session: { key: ['scope', 'partition_no'], past: ['position_at_ms'] },
   inbox_parked: { key: ['message_id'], past: ['parked_at_ms'] },
   consumer: { key: ['topic', 'name'], past: ['deployed_at_ms', 'rejected_at_ms'] },
   queue_message: { key: ['message_id'], past: ['appended_at_ms'] },
