@@ -75,6 +75,12 @@ export interface HoldfastOptions {
    * sees none of the caller's AsyncLocalStorage values.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
+  /**
+   * `capture` returns plain JSON of at most 4,096 bytes, or undefined. `restore` runs around each attempt,
+   * before its transaction begins, and around the code of a saga. It must call `run` and return the result,
+   * and is not called if nothing was captured. If it throws, the attempt is retried, or the saga becomes
+   * stuck if its code has not begun. A batch contains only events with the same value.
+   */
   readonly context?: ContextCarrier<any> | undefined
 }
 
@@ -178,6 +184,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * After a serialization failure or a deadlock, `work` runs again. So do not send mails or call other
    * services in it. Start a job with `tx` instead. If all attempts together exceed `timeoutMs` (default
    * 30,000), the transaction rolls back, and further statements on `tx` fail.
+   *
+   * A write through the client that you passed to `holdfast` throws CONFIG_INVALID while `work` runs, unless
+   * the transaction is `readOnly`. Holdfast does not see writes in SQL functions, custom adapters,
+   * postgres.js's `sql.file`, or on a connection that you took earlier. On SQLite, a statement that you
+   * prepared before `holdfast(db)` fails with SQLITE_BUSY instead.
+   *
+   * After the transaction, `tx` rejects every statement. With `pg` and TypeORM, the original object that your
+   * `transaction` option passes on does not have that guard. If the timeout ends while COMMIT is in flight,
+   * the outcome is unknown unless the reply arrives within two seconds.
    *
    * @throws TRANSACTION_ABORTED if `work` has caught an SQL error and continued. PostgreSQL cannot commit
    * after such an error, so nothing is written.

@@ -45,6 +45,11 @@ const OWN_TABLES = { mayLackTables: true }
  * Check that the result has your row, because nothing is locked otherwise. `table` does not get the schema of
  * your ORM's models, so name it, as in `acme.account`.
  *
+ * Like the versioned functions, this behaves like your library's raw SQL. Row-level security and the search
+ * path apply, but your ORM's filters, scopes and hooks do not. MikroORM returns dates as text, and Prisma 8
+ * does so for columns without a time zone. Prisma 6 and 7 cannot read a table with a column of an unsupported
+ * type, such as `tsvector`, so name a view without it.
+ *
  * @throws ROW_LOCKED with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
  * @throws PAYLOAD_INVALID if a row does not fit `schema`
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks
@@ -136,6 +141,10 @@ type UpdateArguments = [
  *
  * `changes` has column names, and bypasses the hooks of your ORM. In a `json` or `jsonb` column, every value
  * is stored as JSON, even a string. `null` is SQL's NULL, unless the column forbids it or holds JSON's null.
+ *
+ * Sequelize and PGlite shift the value of a `timestamp` column outside UTC, so use `timestamptz` or `TZ=UTC`
+ * with them. On SQLite, a Date is not converted to your model's format, so pass the number or the text to be
+ * stored. With Prisma 8, pass a `BigNumber` or a `Temporal` value as text.
  *
  * @throws VERSION_CONFLICT with the row's current version
  * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`

@@ -245,7 +245,13 @@ export interface Flush<Item> {
   readonly queuedBy?: string
 }
 
-/** The `tx` of an application without a database library. Holdfast begins, commits and, if necessary, retries it. */
+/**
+ * The `tx` of an application without a database library. Holdfast begins, commits and, if necessary, retries it.
+ *
+ * A statement that you do not await is still part of the transaction, and fails it if it fails. Statements
+ * that begin or end a transaction throw UNSUPPORTED. For a savepoint, use `transaction`, whose calls must not
+ * overlap. Send one statement per call, because SQLite rejects several.
+ */
 export interface OwnTransaction extends TransactionStatements {
   /** The number of the current attempt, starting at 1. */
   readonly attempt: number

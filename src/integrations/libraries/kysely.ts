@@ -28,6 +28,10 @@ const hf = holdfast(db, { pool })`
  *
  * `tx` is a `Transaction` with your plugins. On PostgreSQL, workers and locks need the `pool` option.
  *
+ * Await each call in your own transactions. Before Kysely 0.29, COMMIT can overtake a call on
+ * `startTransaction()` or on a derived object such as `trx.withSchema(…)`, which then fails although your
+ * rows commit. Before 0.28.18, a late call on a derived object joins whichever transaction is open.
+ *
  * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts

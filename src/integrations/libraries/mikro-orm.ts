@@ -59,6 +59,10 @@ interface PoolOptions {
  * the entities that you change through `tx`, or the transaction throws CONFIG_INVALID. Holdfast flushes it after each callback. Call `tx.flush()` yourself
  * if the result needs generated ids. On PostgreSQL, workers and locks need the `pool` option.
  *
+ * `tx` has the request's filters, schema and session context, but not its entities, nor the settings of a
+ * fork outside the request context. `orm.em` joins the callback's transaction, whereas a fork does not.
+ * Holdfast flushes after each callback, so call `tx.flush()` only if you need generated ids.
+ *
  * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts

@@ -67,6 +67,19 @@ const hf = holdfast(prisma, { pool })`
  * Prisma 6 and 7 need the driver adapter for pg or better-sqlite3, and Prisma 6 also needs `engineType = "client"`
  * in its generator. `tx` is the `tx` of `prisma.$transaction`. On PostgreSQL, workers and locks need the `pool` option.
  *
+ * Holdfast turns off Prisma's own timeout for the transactions of callbacks, so set `timeoutMs` instead.
+ *
+ * With Prisma 8:
+ *
+ * - Create the client with `postgres({ contract, pg: pool })`, and always pass that pool. Only PostgreSQL is
+ *   supported, and neither `postgresServerless` nor a transaction on `db.runtime().connection()` is.
+ * - Prisma's middleware does not see Holdfast's statements.
+ * - While a nested transaction is open, Holdfast's calls on the outer `tx` throw TRANSACTION_STATE.
+ * - A callback that returns a statement of `tx.sql` or `tx.raw` without executing it throws CONFIG_INVALID.
+ * - `createAll`, `updateAll` and `deleteAll` only run if you await or return them. A `create` that you do not
+ *   await may be rejected while the rest commits.
+ * - Callbacks use the isolation level of the client's `transactionOptions`, unless you pass `isolation`.
+ *
  * @throws UNSUPPORTED for another database, an untested version, the Rust engine, or Prisma 8 without `pool`
  * @example
  * ```ts

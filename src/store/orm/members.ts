@@ -26,7 +26,7 @@ export type LibraryName = keyof typeof PACKAGES
 /** @throws UNSUPPORTED if Holdfast is not tested with the installed version of the library */
 export function requireTested(library: LibraryName): void {
   const otherWay =
-    ', or use holdfast(url) and holdfast_start (see "If your version is not supported" in docs/reference/integrations/libraries.md)'
+    ', or use holdfast(url) and holdfast_start (see "If your version is not supported" in docs/how-to/your-library.md)'
   requireTestedVersion(PACKAGES[library], library === 'pg' ? '' : otherWay)
 }
 

@@ -1,6 +1,6 @@
 /**
  * The part of the adapters' contract about tenants, schemas and time zones. The tests do the same work with the
- * library alone and through Holdfast, and compare the stored rows. docs/reference/integrations/libraries.md lists
+ * library alone and through Holdfast, and compare the stored rows. The adapters' doc comments list
  * the differences that they allow.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
