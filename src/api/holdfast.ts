@@ -218,6 +218,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * Every call, including the first, returns the result in its stored form: see `Stored`. After 7 days, or
    * after the option `once.retentionMs`, workers delete the key, and a repeated request runs again.
    *
+   * Inputs are compared by content, without the private fields of a class. If Holdfast cannot read an
+   * object's data, as with FormData or a promise, or cannot store the result, the call throws
+   * PAYLOAD_INVALID.
+   *
+   * In a job or a step, give each call its own `scope`. If one attempt repeats a scope and key, or a
+   * compensation uses its step's key, the call throws CONFIG_INVALID, because it would skip its writes. A
+   * loop may repeat a key that it takes from an item, if it passes the item as `input`. Keys of jobs and
+   * steps are kept for longer, so that they still exist when an operator retries the work.
+   *
    * @throws DATA_ERASED if an operator has erased the stored result. `work` has not run again.
    * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.
    * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost. Repeat the call with the same key.

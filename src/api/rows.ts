@@ -50,6 +50,9 @@ const OWN_TABLES = { mayLackTables: true }
  * does so for columns without a time zone. Prisma 6 and 7 cannot read a table with a column of an unsupported
  * type, such as `tsvector`, so name a view without it.
  *
+ * On SQLite, `nowait` and `waitTimeoutMs` apply to the file's lock, and only if this is the transaction's
+ * first statement.
+ *
  * @throws ROW_LOCKED with `wait: 'nowait'`, and LOCK_TIMEOUT after `wait.waitTimeoutMs`
  * @throws PAYLOAD_INVALID if a row does not fit `schema`
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks
@@ -145,6 +148,18 @@ type UpdateArguments = [
  * Sequelize and PGlite shift the value of a `timestamp` column outside UTC, so use `timestamptz` or `TZ=UTC`
  * with them. On SQLite, a Date is not converted to your model's format, so pass the number or the text to be
  * stored. With Prisma 8, pass a `BigNumber` or a `Temporal` value as text.
+ *
+ * Omit a column to leave it unchanged, because undefined throws PAYLOAD_INVALID. A counter is an integer
+ * column, or a `numeric` without decimals. A timestamp gets the current time, or the previous version plus
+ * the column's precision if that is later. A trigger may set the version, but must increase it. Views with an
+ * INSTEAD OF trigger are rejected, and AFTER triggers are only detected on the table that you name, not on
+ * its partitions or on the base table of a view.
+ *
+ * If VERSION_CONFLICT escapes the transaction of a job, a step or a handler, that transaction runs again up
+ * to ten times before it uses up an attempt. The same holds for the optimistic lock errors of Sequelize and
+ * of MikroORM's flush, but not for MikroORM's `lockVersion`.
+ *
+ * On PostgreSQL, a repeated update is usually a prepared statement, so run ANALYZE after a bulk load.
  *
  * @throws VERSION_CONFLICT with the row's current version
  * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`

@@ -7,8 +7,7 @@ const CHECKOUT_PACKAGES = ['kysely', 'better-sqlite3', 'pg', 'zod']
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
   { page: 'recipes', packages: ['libsql', 'zod'] },
-  { page: 'row-locks', packages: ['pg', 'zod'] },
-  { page: 'versioned-updates', packages: ['libsql', 'zod'] },
+  { page: 'row-locks', packages: ['pg', 'libsql', 'zod'] },
   { page: 'once', section: 'reference', packages: ['libsql'] },
   { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
   { page: 'retries', packages: ['libsql'] },
