@@ -226,6 +226,14 @@ export function defineLeader(
  * The fence's row stays locked until your transaction ends, so other holders wait for it. You can pass
  * several locks, but not an empty list.
  *
+ * Unlike the automatic fence, this rejects at the call instead of at the commit, makes the transactions of
+ * one holder take turns, and keeps the token until a reset. Both use the same row, so they reject each
+ * other's former holders.
+ *
+ * If a server loses writes while its tokens are ahead of its clock, new tokens can be lower than the lost
+ * ones. A fence elsewhere then rejects the new holders until the clock has caught up, or you run `holdfast
+ * fences reset`.
+ *
  * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit, even if you catch
  * the error. The page on guarantees lists the exceptions.
  * @see Kleppmann, "How to do distributed locking" (2016)

@@ -60,6 +60,16 @@ export interface SemaphoreOptions extends AcquireLockOptions {
  * in which the lock was acquired. Otherwise, call `fence`.
  *
  * An exclusive lock that is acquired inside a transaction lasts until that transaction has ended.
+ *
+ * Shared locks and permits are released at once there. If a transaction waits for a lock while somebody waits
+ * for it, it throws DEADLOCK after one to three seconds. A cycle with a row lock lasts until a timeout if the
+ * waiting transaction is your library's, or runs above read committed.
+ *
+ * If a holder has noticed that its lock has expired, its transactions ask the engine, and throw STALE_FENCE
+ * if it reports another holder. After half an hour without a renewal or a recorded token, they throw
+ * LOCK_LOST.
+ *
+ * After LOCK_ENGINE_UNAVAILABLE with the outcome `unknown`, the lock may remain held until it expires.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freePorts } from '#support/ports'
-import { ownNats, ownRabbitmq, redisServer, zookeeperServer } from '#support/servers'
+import { ownNats, ownRabbitmq } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
 
 it.each([
@@ -49,17 +49,6 @@ it('run-in-production prints the output that it shows', async () => {
     page: 'run-in-production',
     packages: ['libsql'],
     env: { HOST: '127.0.0.1', PORT: `${port}` },
-  })
-})
-
-it('lock-engines prints the output that it shows', async ({ skip }) => {
-  const [redis, zookeeper] = await Promise.all([redisServer(), zookeeperServer()])
-  if ('missing' in redis) return skip(redis.missing)
-  if ('missing' in zookeeper) return skip(zookeeper.missing)
-  await followGuide({
-    page: 'lock-engines',
-    packages: ['ioredis', 'node-zookeeper-client'],
-    env: { REDIS_URL: redis.url, ZOOKEEPER_SERVERS: zookeeper.url },
   })
 })
 

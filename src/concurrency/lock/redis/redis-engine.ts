@@ -53,6 +53,10 @@ const LIST_CONCURRENCY = 100
  * missing, so a lock can have two holders. If the servers' clocks agree, the second holder has the higher
  * token, and `fence` then rejects the first holder. If Redis's wall clock is set forward, locks expire early.
  * A server that evicts keys can drop a held lock, so the first `acquire` warns of such a server.
+ *
+ * For Redis Cluster, pass a `Cluster`, and point `holdfast locks` at the node of the prefix. With an ACL, the
+ * user needs scripts, and the keys and channels of the prefix: `~{holdfast}:* &{holdfast}:*`.
+ *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @example
  * ```ts

@@ -44,6 +44,11 @@ const Options = v.object({
  *
  * `open` must return a new client, and is called again when the session has expired. The engine connects and
  * closes these clients.
+ *
+ * The client needs permission to create, read and delete in `root`, and none above it if that node exists.
+ * The nodes below the root are open to every client. Holders can lose their locks if ZooKeeper needs most of
+ * a session timeout to replace its leader.
+ *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @example
  * ```ts
