@@ -31,7 +31,13 @@ export interface CronOptions {
    * `retentionMs` if that is longer.
    */
   readonly failureRetentionMs?: number | false
-  /** The IANA time zone in which the cron expression is read, such as `Europe/Berlin`. Default: UTC. */
+  /**
+   * The IANA time zone in which the cron expression is read, such as `Europe/Berlin`. Default: UTC.
+   *
+   * When daylight saving time begins or ends, a fixed time, such as each one in `30 2,14 * * *`, still runs
+   * once. If the clock skips it, it runs right after the jump, and several skipped times share that run. An
+   * expression with `*` in its minutes or hours follows real time, so it also runs in the repeated hour.
+   */
   readonly timezone?: string
 }
 

@@ -170,6 +170,9 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * If ticks pass during a long run, a pause or an outage, only the latest of them runs afterwards. If you
    * add or change an expression, ticks from before that deploy do not run.
    *
+   * During a deploy that changes the expression, the new one applies as long as any new process is running.
+   * After a rollback, the old one applies again.
+   *
    * @throws CONFIG_INVALID if the expression, the time zone or an option is invalid
    * @example
    * ```ts

@@ -22,6 +22,45 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * deploy has added. If that schema rejects the input, the job waits until you deploy code that accepts it.
    * A schema must therefore not depend on the time or on stored data. The worker skips this check if the
    * schema that was used at the start would change or reject its own output.
+   *
+   * The function gets the schema's output if the schema accepts that output unchanged. Fields that the schema
+   * strips stay. Such a schema can tell the new form from the old one, so it never converts a value twice.
+   *
+   * What happens to pending work depends on what the worker's schema does with the stored input:
+   *
+   * - It adds fields, including inside objects and lists. The job gets them, and they are stored so that
+   *   later attempts see the same values. They are not stored if the schema would reject or misread them
+   *   alongside the old fields, for example after a rename in a strict object.
+   * - It converts a value, or replaces it with a fallback such as Zod's `.catch()`. Your function gets the
+   *   new value. A job keeps its stored value, which each worker converts again, whereas a saga stores the
+   *   new one, because each replay needs the same input. Keep accepting the old form until its work has
+   *   finished.
+   * - It strips a field. The field is kept, so that an old worker cannot remove what newer code has added.
+   *   Inside lists, stripped fields are only kept if they make no difference to the schema, and if the schema
+   *   either keeps the order or leaves each item recognizable by its values.
+   * - It would change or reject its own output, for example by multiplying every amount by 100. The stored
+   *   values stay as they are, and your function only gains the added fields. To avoid this, distinguish the
+   *   two forms with a version field or a new name.
+   * - It rejects the input, or throws. The job is `waiting`, which does not use up an attempt, although
+   *   `totalTimeoutMs` still applies. The other workers try it immediately, and again after 5 seconds to 5
+   *   minutes. `holdfast status` shows which field is at fault. Deploy a schema that accepts the input,
+   *   cancel the job, or run it with its stored input using `holdfast jobs retry ID --accept-risk`.
+   *
+   * If a schema normalizes the *keys* of a record, the old keys look like stripped fields, so `{ ab: 2 }`
+   * becomes `{ AB: 2, ab: 2 }`. Normalize such keys in the job's function, or let the schema return them in a
+   * new field.
+   *
+   * Some inputs stay unchecked. At the start, Holdfast applies the schema to its own output. If the schema
+   * changes or rejects that output, no worker can safely apply it again, and the job gets the input exactly
+   * as it was stored. That concerns a schema that turns euros into cents, for example, or one that accepts
+   * only text and returns a date. If you add a field to such a schema, let the job's function handle its
+   * absence. An input that was started without any schema is checked.
+   *
+   * A repeated start with the same `id` is accepted if the schema's output equals what the first start has
+   * stored. If the input is checked, the start is also accepted if its input before the schema equals that,
+   * or if a synchronous schema converts the stored input to the same output. So neither a new default nor a
+   * conversion makes a repeated request fail. If a saga has stored both forms of a field, and its schema
+   * cannot be applied to them again, only the fields of the repeated start are compared.
    */
   readonly schema?: StandardSchemaV1<Given, Input>
   /**
@@ -37,11 +76,36 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
   /**
    * The timeout of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default
    * 14,400,000, which is four hours.
+   *
+   * `timeoutMs` limits each attempt, by default to four hours. After the abort, the attempt's open
+   * `transaction` calls roll back, and new ones throw. The worker waits another 5 s for the function
+   * (`abandonTimeoutMs`). The outcome depends on what the function does:
+   *
+   * | after the abort, the function | the attempt |
+   * | --- | --- |
+   * | throws | has failed, and is retried |
+   * | returns, and has used `signal` at any time | has failed, and is retried. The function may have skipped work because of the abort |
+   * | returns, and one of its transactions has failed | has failed, and is retried, for the same reason |
+   * | returns, and has seen neither | has succeeded. The function could not know of the abort, so it has done all its work |
+   * | is still running after 5 s | has failed, and is retried while the function keeps running |
+   *
+   * Checking the signal or passing it to a function such as `fetch` counts as using it, but logging the
+   * context does not.
+   *
+   * If the function is still running after those 5 s, its retry can overlap it, and its effects can happen
+   * twice. If it then succeeds by the rule above, the job completes with that result, and no new attempt
+   * begins. A retry that is already running is not aborted, and its own success wins. If the job has used up
+   * its attempts before, it stays `failed`.
    */
   readonly timeoutMs?: number
   /**
    * The job fails with WORK_TIMEOUT if it does not finish within this time of becoming due. That includes all
    * attempts, and the time spent waiting for a worker or a limit. Default: no limit.
+   *
+   * When the timeout expires, the running attempt is aborted, and no new attempt begins. The job runs
+   * `onFailure` and ends as `failed`, even if the aborted attempt still returns. If it expires before the
+   * first attempt, the job's function never runs, but `onFailure` does. A worker notices that about a second
+   * late for a waiting job, and several such jobs can fail in any order.
    */
   readonly totalTimeoutMs?: number
   /**
@@ -51,6 +115,17 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * It survives a crash and is retried if it throws, so it runs at least once. It always gets the same
    * `idempotencyKey`, even if a retried job fails again. `error` has the name, message, code and causes of the thrown
    * error, but not its class. `attempt` counts the attempts of `onFailure` itself. Default: none.
+   *
+   * If `onFailure` throws, only `onFailure` is retried, and the job's `retry` option does not apply. It gets
+   * 1,000 attempts of up to 15 minutes each, with delays from 200 ms to 30 s. The job becomes `stuck` if
+   * those run out, or if `onFailure` throws an error with `final: true` or one of Holdfast's own final
+   * errors. You can then fix the cause and run `holdfast jobs retry ID`, or do the work by hand and run
+   * `holdfast jobs skip ID`.
+   *
+   * Do not use `onFailure` to reverse the job's own transactions, for example with a refund. A retry would
+   * skip the committed charge, and do the rest of the work for free. If `onFailure` has committed a
+   * transaction, `holdfast jobs retry` therefore names that transaction, and rejects the retry until you pass
+   * `--accept-repeat NAME`.
    */
   readonly onFailure?: (
     error: Error,
@@ -79,12 +154,36 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * overtake it. Default: no limit.
    *
    * With a function, the limit differs by key. The key's latest start sets it for all jobs of that key.
+   *
+   * The key is stored at the start. If a deploy adds or changes the function, jobs that are already pending
+   * keep their old key, or stay in the group without a key.
+   *
+   * If `concurrencyPerKey` or the `limit` of `ratePerKey` is a function, each start stores its result, and
+   * the latest start of a key sets the limit for all its jobs, including those that already wait. The run of
+   * a schedule counts as a start. If no start of a key has stored a limit, a worker computes it from the
+   * first job that it claims, and uses 1 if the function throws. A function does not raise the default of
+   * `concurrencyPerWorker`.
+   *
+   * - `concurrencyPerKey: 1` does not keep jobs in order. If the delay before a retry is longer than half a
+   *   second (`parkDelayMs`), the job releases its slot, and the next job with the same key begins. During a
+   *   shorter delay, such as the first three by default, it still counts towards `concurrency` and
+   *   `concurrencyPerKey`. A later job can also go first if another transaction has locked the row of a job
+   *   that has not begun. And a worker that was frozen can still begin an attempt after others have taken
+   *   over and moved on. If you need a strict order, use events with a key.
+   * - If a job is cancelled, abandoned or exceeds `totalTimeoutMs` while its function keeps running, it keeps
+   *   its slot until the function ends or reaches its `timeoutMs`.
+   * - A worker does not fill a large limit at once. It begins 10 jobs, and doubles that number every 250 ms
+   *   unless its event loop is overloaded.
    */
   readonly concurrencyPerKey?: number | ((input: Input) => number)
   /**
    * At most `limit` attempts of this kind of job begin in each window of `perMs`, across all processes and
    * keys. Retries count too, and `onFailure` does not. The windows are fixed, so up to twice the limit can
    * begin around the boundary between two windows. Default: no limit.
+   *
+   * It then waits behind the jobs of its priority that were due earlier, so a few failing jobs cannot take
+   * every window. With `concurrencyPerKey`, a retry that is due still comes before the other jobs of its own
+   * key. `onFailure` does not count, and does not wait.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. `limit` can be a function, as for `concurrencyPerKey`. Default: no limit. */
@@ -94,12 +193,35 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * with this key is unfinished, a start with the same key does nothing, and returns that job's handle.
    * Unlike an `id`, the key is free again as soon as the job has ended. The running job may miss what your
    * transaction has changed; use `debounce` if that matters. Default: no such key.
+   *
+   * Cancelling a job frees its key immediately, so a new job can begin while the cancelled function is still
+   * running. If the two must not overlap, also set `key` and `concurrencyPerKey: 1`.
+   *
+   * Keep the transaction that starts the job short, because other starts with the same key wait for it to
+   * commit or roll back.
+   *
+   * A job cannot start a successor with its own key. That start would be skipped, so it throws
+   * `CONFIG_INVALID`. Give the successor a different key, for example by including a page number.
+   *
+   * Each kind has its own keys. If a start also has an `id` that exists, the rules for ids come first.
    */
   readonly uniqueKey?: (input: Input) => string
   /**
    * Runs one job for a burst of starts. A start replaces the input of the waiting job with the same key, returns that
    * job's handle, and restarts its delay. If the job has begun, a new job waits until it has ended. Default: each start
    * creates a job.
+   *
+   * - The second job also waits while the first is retrying or stuck. So an older input never overwrites the
+   *   effect of a newer input.
+   * - For the same reason, `totalTimeoutMs` counts only from when a worker begins the job. The last change
+   *   cannot expire while it waits.
+   * - A start with an `id` or a `delayMs` throws `CONFIG_INVALID`. A kind cannot have both `debounce` and
+   *   `uniqueKey`.
+   *
+   * If an operator retries a failed job, it runs with its old input, which could overwrite the work of a
+   * newer job with the same key. The retry therefore needs `--accept-risk` if such a job exists, or may have
+   * existed and been deleted. That also applies to `uniqueKey`, and to a `key` with `concurrencyPerKey: 1`.
+   *
    * @see https://www.inngest.com/docs/guides/debounce
    */
   readonly debounce?: {
@@ -116,6 +238,15 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
   /**
    * A finished job is deleted after this time, and its id is free again. Pass `false` to keep the jobs
    * forever. Default: one day for a completed job that was started without an `id`, and otherwise 30 days.
+   *
+   * Workers look for expired jobs about every 10 s, so an id can stay taken that much longer. If you want an
+   * id to be free as soon as its job ends, use `uniqueKey` instead.
+   *
+   * In a worker's process, starts with `hf` share their commits, and Holdfast resends them if the connection
+   * breaks. Only the job's row shows that the first copy has committed, so a job or saga that is kept for
+   * less than a day is started in its own transaction instead. As in a process without a worker, its `start`
+   * can then throw `STORE_UNAVAILABLE` or `COMMIT_UNKNOWN`. Repeat it with the same `id` only within the
+   * retention.
    */
   readonly retentionMs?: number | false
   /**
@@ -131,7 +262,15 @@ export interface JobStartOptions {
    * job is deleted, or if it is cancelled before it has begun. At most 380 characters. Default: a random id.
    */
   readonly id?: string
-  /** If several jobs are due, those with a higher priority begin first. From 0 (the default) to 1,000. */
+  /**
+   * If several jobs are due, those with a higher priority begin first. From 0 (the default) to 1,000.
+   *
+   * Due jobs begin in the order of their `priority`, from 1,000 down to the default 0. Within a priority, a
+   * job that has already had an attempt comes first, and then the job that has been due longest. In a kind
+   * with a rate, only the due time counts. The items of `startMany` keep their order, unless the kind has
+   * `debounce`. If several kinds compete for the slots of a worker, they take turns within each priority. A
+   * priority never interrupts a running job.
+   */
   readonly priority?: number
   /**
    * Delays the job by this time or until this date, on the database's clock. A date in the past starts it at once.
@@ -150,9 +289,9 @@ export interface JobDefinition<Tx, Input, Output, Progress = unknown> extends Wo
    * Starts the job if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
    * start has then committed when the promise resolves.
    *
-   * Inside a callback that has a transaction, only `tx` is accepted. If you pass `hf` inside another job,
-   * every retry of that job starts this one again, unless you use an `id`, a `uniqueKey` or `debounce`.
-   * Without one of them, the call logs a warning, and throws under `alwaysReplay`.
+   * Inside a callback that has a transaction, only `tx` is accepted. If you pass `hf` inside a job, a step
+   * or a handler, a retry does not repeat the start, unless its input differs or the kind has `debounce`. But
+   * `run` does run the job again in each attempt, so that polling gets a fresh answer.
    *
    * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The
    * input can hold JSON values, dates, bigints, bytes, Map and Set, up to 1 MiB. With `debounce`, you cannot
@@ -199,6 +338,16 @@ export interface JobDefinition<Tx, Input, Output, Progress = unknown> extends Wo
    * Each tick starts one job, which any worker with this definition can run. Runs do not overlap: after a
    * long run, a pause or an outage, only the latest missed tick runs. If you change the expression, its ticks
    * from before this call do not run. The runs obey the job's limits, and get the `context` of this call.
+   *
+   * Calling `schedule` again with the same `id` replaces the schedule, but does not undo an operator's pause.
+   * A tick that is already due is kept if the expression and time zone are unchanged. If you call
+   * `unschedule` during a run, that run continues, and if you then recreate the schedule, its next run waits
+   * for it. Keep transactions with either call short, because the schedule starts no runs while they are
+   * open.
+   *
+   * The job's `schema` checks the input of `schedule` when you call it. The worker applies its current schema
+   * to the input of each run. Set the schedules again before the schema stops accepting their form, or if
+   * `key` reads a converted field, because `key` gets the stored input.
    *
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
    * @example

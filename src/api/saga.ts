@@ -142,9 +142,8 @@ export interface SagaDefinition<
    *
    * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is rejected, because the start would survive a
-   * rollback. If you pass `hf` inside a job or a step, every retry starts another saga, unless you use an
-   * `id`, a `uniqueKey` or `debounce`. Without one of them, the call logs a warning, and throws under
-   * `alwaysReplay`.
+   * rollback. If you pass `hf` inside a job or a step, a retry does not repeat the start, unless its input
+   * differs or the kind has `debounce`.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
    * `isNew: false`. This is true even if the saga has failed. With `debounce`, you cannot pass an `id` or a

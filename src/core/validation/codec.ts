@@ -24,6 +24,13 @@ import { NESTING_MAX, nestingError } from './nesting.ts'
  * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map
  * and Set. An object with `toJSON`, such as Prisma's Decimal, becomes the result of that method. Other
  * instances of classes become plain objects without methods.
+ *
+ * | value | after storing |
+ * | --- | --- |
+ * | an object with `toJSON`, such as Prisma's Decimal | in a result, the value that `toJSON` returns. In an input, it is rejected |
+ * | a function | in a result, it is omitted. In an input, it is rejected |
+ * | an error | its name, its message and its own fields, except for fields that lead to a connection, to HTTP headers or to the parameters of a statement |
+ * | a socket, a stream, an HTTP agent or another event emitter, anywhere in the value | rejected, with the name of the field |
  */
 export type Stored<T> = unknown extends T
   ? T

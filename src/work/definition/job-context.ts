@@ -50,6 +50,22 @@ export interface JobContext<Tx = OwnTransaction, Progress = unknown> {
    * A transaction that only reads also keeps its first result. Use `hf.transaction` for a read that must be
    * fresh in each attempt.
    *
+   * Your code can repair such a failure by making the same call again. If that call succeeds, the attempt can
+   * complete. Holdfast does not repeat the call for you, because its callback may have consumed a stream.
+   *
+   * | the failed call | is repaired by a call with the same |
+   * | --- | --- |
+   * | the job's `transaction` | name |
+   * | `hf.once` | scope and key |
+   * | a start, or an item of `startMany` | id. Without an id, the same unique key or debounce key, and the same input |
+   * | `publish` or `cancel` of a topic | topic and id |
+   * | `signal` | saga, name and id |
+   * | `cancel` of a handle, `schedule`, `unschedule` | id |
+   *
+   * You cannot recover in this way from a failed `hf.transaction`, a call on your own rows such as
+   * `updateVersioned`, or a call without an id. The attempt then runs again. Use the job's `transaction` if
+   * that would repeat an outside effect.
+   *
    * @throws CONFIG_INVALID, which is final, if this attempt has already used `name` for a transaction that
    * has not failed
    * @throws the errors of `hf.transaction`, and the reason of `signal`

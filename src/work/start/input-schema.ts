@@ -1,7 +1,7 @@
 /**
  * Work can wait for weeks, and a deploy can change its schema meanwhile. A start stores only the *output* of
  * its schema and not the original input, because the schema may have masked a secret. A worker applies its
- * own schema to that stored input. docs/reference/jobs.md states the rule, under "A schema that changes".
+ * own schema to that stored input. The doc comment of `JobOptions.schema` states the rule.
  *
  * The danger is a conversion that happens twice: a schema that multiplies euros by 100 would also multiply
  * the stored cents. Applying a schema twice is safe only if it is idempotent, meaning that it returns its own

@@ -10,9 +10,7 @@ const GUIDES: readonly Guide[] = [
   { page: 'row-locks', packages: ['pg', 'libsql', 'zod'] },
   { page: 'once', section: 'reference', packages: ['libsql'] },
   { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'retries', packages: ['libsql'] },
   { page: 'start-from-sql', packages: ['pg'] },
-  { page: 'jobs', section: 'reference', packages: ['libsql'] },
   { page: 'sagas', packages: ['libsql'] },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite

@@ -64,7 +64,6 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     'create table pages (text text)',
     'create table users (name text, digest text)',
     'create table invoices (job_id text)',
-    'create table invitations (address text)',
   ])
     await fresh.query(statement)
 
@@ -120,15 +119,6 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     25,
   ])
   expect(await jobs.progressOf(imported.id)).toEqual({ done: 2, total: 2 })
-
-  await fresh.query("insert into invitations values ('ada')")
-  await jobs.invite.start(hf, ['ada', 'bob'])
-  expect(await printedAfter(0, hf.worker([jobs.invite]))).toEqual(['invited bob'])
-
-  await fresh.query("insert into users (name) values ('eve')")
-  await jobs.announce.start(hf, undefined)
-  await advance(hf.worker([jobs.announce]), 0)
-  expect(await printedAfter(MINUTE, jobs.mailWorker)).toEqual(['mailed eve at attempt 2'])
 
   // Each jump of the clock leaves one tick to run.
   const scheduled = hf.worker([digest])
