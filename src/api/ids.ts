@@ -57,6 +57,9 @@ export interface IdGeneratorOptions extends Omit<v.InferInput<typeof Options>, '
  * If you use these ids as primary keys, inserts are scattered over the index, as with random ids. It is
  * better to use the sequence number as a `bigint` key, and to `encode` it in your API.
  *
+ * After each restart or failover of PostgreSQL, the counter skips between 2^26 and 2^27 numbers, which covers
+ * 16,384 lost blocks of the default size. Its 48 bits last for two million restarts.
+ *
  * @throws CONFIG_INVALID with all problems of the options
  * @see Black and Rogaway, "Ciphers with arbitrary finite domains" (2002)
  * @example

@@ -22,6 +22,9 @@ const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
  * because the round function is designed for speed and its security has not been analyzed.
  *
  * With `'public'`, it uses the key of Python's permid64, so anyone can decode the ids.
+ *
+ * Never change the key or the number of rounds, because new ids could then equal old ones.
+ *
  * @throws CONFIG_INVALID for keys out of range
  * @see Luby and Rackoff, "How to construct pseudorandom permutations from pseudorandom functions" (1988)
  * @example

@@ -17,6 +17,9 @@ import { checkFits, type OpenSequence, type SequenceSource } from './source.ts'
  * fails if the counter has gone backwards because the file was truncated, removed or restored. The folder can
  * be a symbolic link, but the file cannot. On network file systems and on Windows, use the database's counter
  * instead.
+ *
+ * Do not run permid64 on the same file at the same time, because it does not check whether Holdfast owns it.
+ *
  * @throws CONFIG_INVALID if an argument is invalid
  * @example
  * ```ts

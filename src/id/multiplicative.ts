@@ -22,6 +22,10 @@ const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x
  * consecutive ids reveals the multiplier.
  *
  * With `'public'`, it uses the constants of Python's permid64, so anyone can decode the ids.
+ *
+ * Avoid it if you shard by `id % n`. It does not mix the high bits into the low ones, so the first ids of all
+ * generators would land on the same shard.
+ *
  * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  * @example
  * ```ts

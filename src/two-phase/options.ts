@@ -27,6 +27,11 @@ export interface CoordinatorOptions {
    * How long finished decisions and receipts are kept. If a failover or a restore loses a commit, Holdfast
    * can detect that only within this time, so the value must exceed the lag of your standbys. The default and
    * minimum is one hour.
+   *
+   * Recovery deletes none that are newer than an open decision, and none while a participant is unreachable.
+   * It keeps abort decisions for at least 7 days, which must exceed `timeoutMs` plus one minute. If a
+   * coordinator is paused for longer than this time after TWO_PHASE_IN_DOUBT, look for the transaction's
+   * writes in your own tables.
    */
   readonly retentionMs?: number
   /**
