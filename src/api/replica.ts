@@ -96,6 +96,16 @@ export interface RecordReplica<Tx, C extends Collections> {
    *
    * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast
    * chooses that name, so that no two changes get the same number, even after a restore.
+   *
+   * If a merge function has computed a value from siblings that the schema transforms, there is no stored
+   * input, so this throws REPLICA_SIBLINGS until a `put` replaces them. Matching list items for unknown
+   * fields can take quadratic time if the schema sorts or filters them.
+   *
+   * With a built-in counter or set, do not `merge` another state into the result, because it may use the same
+   * numbers for different changes. Add its elements or its total instead. Each writer name extends
+   * `maxPayloadBytes` by 200 bytes, and a value above the limit still accepts changes that do not make it
+   * larger.
+   *
    * @throws REPLICA_SIBLINGS if a `multi-value` record has several values; `get` them, and `put` their merge
    * @throws PAYLOAD_INVALID if this member cannot read the record; `onUnreadable: 'replace'` discards the stored value
    * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter or a set that is not
@@ -143,6 +153,9 @@ export interface RecordReplica<Tx, C extends Collections> {
   /**
    * Returns one page of the records in this database, sorted by the code points of their keys. Deleted records
    * are omitted. A record that this member cannot read has an `error`, and does not fail the page.
+   *
+   * Pass `next` as `after` for the following page. The pages do not form a consistent snapshot.
+   *
    * @throws CONFIG_INVALID for an undeclared collection or an invalid option
    * @see CouchDB's `_all_docs`
    * @example
@@ -178,6 +191,10 @@ export interface RecordReplica<Tx, C extends Collections> {
    * `peers` of `replication`, even if another process runs the worker. A member that is not in `peers`
    * confirms over the broker if the write set `confirm: true`. Otherwise, its confirmation arrives when the
    * members next synchronize.
+   *
+   * A member that is only reached through others confirms after several exchanges, and only while all members
+   * are in contact.
+   *
    * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
@@ -198,6 +215,9 @@ export interface RecordReplica<Tx, C extends Collections> {
  * other, and converge when they can exchange changes again. Each collection chooses how conflicts merge.
  *
  * A store holds one set. The methods of a replica with another `set` or `id` throw CONFIG_INVALID.
+ *
+ * An id has at most 60 characters. A message contains all versions of a record, so keep values small if the
+ * broker has a low size limit.
  *
  * @throws CONFIG_INVALID with a list of all invalid options
  * @see Preguiça et al., "Dotted version vectors" (2010)

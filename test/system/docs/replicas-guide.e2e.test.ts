@@ -7,21 +7,23 @@ import { linkPackages, root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { type Block, readBlocks } from './blocks.ts'
 
-it.each([
-  ['leads two shops through a conflict to the report of their head office', 'shops.mjs'],
-  ['merges a register and two counters without a database', 'standalone.mjs'],
-])('%s', (_, file) => {
+function outputOf(file: string, program: string, command: string): string {
   const folder = tempFolder('replicas-guide')
   onTestFinished(() => folder.remove())
   linkPackages(folder.path, 'libsql', 'zod')
-  const page = readFileSync(join(root, 'docs/how-to/replicas.md'), 'utf8')
-  const [program, command, output] = readBlocks(page).filter((block) => block.file === file) as [
-    Block,
-    Block,
-    Block,
-  ]
-  writeFileSync(folder.file(file), program.text)
-  const run = spawnSync('sh', ['-ec', command.text], { cwd: folder.path, encoding: 'utf8', timeout: 200_000 })
+  writeFileSync(folder.file(file), program)
+  const run = spawnSync('sh', ['-ec', command], { cwd: folder.path, encoding: 'utf8', timeout: 200_000 })
   expect(run.status, run.stderr).toBe(0)
-  expect(run.stdout).toBe(`${output.text}\n`)
+  return run.stdout
+}
+
+it('leads two shops through a conflict to the report of their head office', () => {
+  const page = readFileSync(join(root, 'docs/how-to/replicas.md'), 'utf8')
+  const [program, command, output] = readBlocks(page) as [Block, Block, Block]
+  expect(outputOf('shops.mjs', program.text, command.text)).toBe(`${output.text}\n`)
+})
+
+it('merges a register and two counters without a database', () => {
+  const program = readFileSync(new URL('standalone-crdts.mjs', import.meta.url), 'utf8')
+  expect(outputOf('main.mjs', program, 'node main.mjs')).toBe('last orders: 6 visits, 3 guests\n'.repeat(2))
 })
