@@ -60,6 +60,10 @@ const HandlerOptions = v.object({ retentionMs: stepRetentionMs, participant: v.o
  * A command is remembered for `retentionMs` (default: 30 days), which must outlast the saga that sent it.
  * An event that no saga sent fails with CONFIG_INVALID and becomes a dead letter.
  *
+ * A consumer follows its own handling of the command. If it does not read the command's topic, it follows the
+ * consumers of its database that do. If it reads that topic and has no handler for the command, it counts as
+ * an observer, and gets every compensation.
+ *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @see Garcia-Molina and Salem, "Sagas" (1987)
  * @example

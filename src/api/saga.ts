@@ -34,7 +34,7 @@ export interface SagaOptions<
   /**
    * Workers delete a saga this long after it has ended. A start with its id then creates a new saga. Pass
    * `false` to keep the sagas forever. Each start stores the value, so a change affects only new sagas.
-   * Default: 30 days.
+   * A child is kept at least as long as its parent. Default: 30 days.
    */
   readonly retentionMs?: number | false
   /**

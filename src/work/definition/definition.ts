@@ -148,7 +148,15 @@ export interface StepDatabase<Tx> {
 
 export interface TransactionStepOptions<Tx, Result>
   extends Omit<StepOptions<undefined, Result>, 'compensate'> {
-  /** Runs the step on another database, which needs Holdfast's tables. Default: the saga's own database. */
+  /**
+   * Runs the step on another database, which needs Holdfast's tables. Default: the saga's own database.
+   *
+   * A step with `on`, and `s.twoPhase`, wait for a database whose tables are missing or have another version,
+   * without using up their attempts.
+   *
+   * The records of `s.transaction` and `s.twoPhase` in other databases need no such care. The saga's workers
+   * delete them only when they are 30 days older than the oldest unfinished saga.
+   */
   readonly on?: StepDatabase<Tx>
   /** The isolation level of the step and its compensation. Default: the database's level. */
   readonly isolation?: TwoPhaseOptions['isolation']
@@ -301,6 +309,9 @@ export interface MessageOptions<Reply, Events extends Schemas> {
   /**
    * If set, the call waits for a reply. After `timeoutMs`, it is compensated and fails with WAIT_TIMEOUT. If
    * the consumer declines the command, it fails with SAGA_STEP_FAILED. By default, the call does not wait.
+   *
+   * After a refusal, `holdfast sagas retry ID --from STEP` sends the step again. Other consumers may have
+   * applied a declined command, so if it has no `compensate`, you must accept the repeat.
    */
   readonly reply?: ReceiveOptions<Reply> & { readonly on: ReplyTopic }
   /**
@@ -370,6 +381,10 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
   /**
    * Sleeps for this many milliseconds or until this date, up to 100 years. A date in the past counts as now. A long
    * sleep parks the saga.
+   *
+   * A sleep counts from when the code reaches it. If an outage has delayed the saga, its later sleeps end
+   * later too. Pass a `Date` to wait for a fixed time.
+   *
    * @example
    * ```ts
    * await s.sleep('cool off', 15 * 60_000)
@@ -380,6 +395,18 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
    * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
    * fit its schema is set aside for an operator to see, and the wait continues. Without a schema, the payload
    * is `unknown`.
+   *
+   * After an outage, a saga can find both a signal and an expired timer. The one with the earlier stored time
+   * wins, so an approval that was committed before the deadline counts, although no worker was running. If
+   * the sender's transaction was still open at the deadline, the signal can lose. Replies that travel through
+   * a broker get 5 s to catch up.
+   *
+   * A losing `s.receive` stays open, and takes the next signal. A second receive of that name would wait
+   * forever, so it makes the saga stuck. Use `s.race` to race a receive, and `s.all` for branches that each
+   * receive. A loop can also keep the promise of one receive, and race it until it resolves. Keep the promise
+   * that `s.receive` or its `then` returns, because Holdfast cannot follow the signal through an `async`
+   * helper.
+   *
    * @throws WAIT_TIMEOUT after `timeoutMs`
    * @throws CONFIG_INVALID if the saga declares its `signals`, and `name` is not among them
    * @example
@@ -406,6 +433,11 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
    * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
    * false only if the saga has already passed this point with the old code. Keep the old code until
    * `check-upgrade` shows that no saga needs it. If the change has already run without a patch, pass `options`.
+   *
+   * A replay must make all recorded calls, including those in flight, such as a wait for a signal. On each
+   * branch, they need the same order, names, kinds and declared inputs, and the same number of `s.id()` and
+   * `s.random()` calls before them.
+   *
    * @example
    * ```ts
    * if (s.patched('send receipt')) await s.step('receipt', () => mail(order))
@@ -429,6 +461,10 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
   /**
    * Runs the branches concurrently. When the first branch finishes, aborts and compensates the other
    * branches. Then returns the result of that first branch, or throws its error.
+   *
+   * Signals that they have received can be received again. Inside a branch, the outer `s` throws
+   * `CONFIG_INVALID`.
+   *
    * @example
    * ```ts
    * await s.race('approval', {
@@ -443,7 +479,26 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
   ): Promise<BranchResults<B>[keyof B]>
 }
 
-/** The context before the pivot, while the saga can still compensate. */
+/**
+ * The context before the pivot, while the saga can still compensate.
+ *
+ * A call is *open* until its promise has settled. If the function returns while a step, a message or a child
+ * is open, Holdfast cannot know whether your code has forgotten that call or abandoned it on purpose. So the
+ * saga becomes `stuck`, and its error names the calls.
+ *
+ * The loser of a race counts as open even if it has succeeded since, unless your code awaits it later.
+ * Holdfast cannot follow a race through an `async` helper, so use `s.race` there. The calls of a
+ * `Promise.all` whose failure you catch keep their effects if they succeed before the saga returns.
+ *
+ * | at the return | what happens |
+ * | --- | --- |
+ * | an attempt is running | it ends, and its outcome is recorded. The saga is stuck even if the attempt succeeds |
+ * | a step has not begun, or waits for a retry | no attempt begins |
+ * | a child is running | it keeps running |
+ * | a sleep or a receive is open | it is aborted, and the code after it never runs. A warning is logged, unless that code handles the abort. That alone does not make the saga stuck |
+ * | the saga has a `totalTimeoutMs` | the timeout no longer applies |
+ * | a call has already failed, and its promise has no handler | the saga compensates and fails, once no call is open |
+ */
 export interface SagaContext<
   Tx = OwnTransaction,
   Signals extends SignalSchemas = SignalSchemas,
@@ -453,6 +508,27 @@ export interface SagaContext<
    * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`,
    * so that the called service can detect duplicates. Returns the stored result, on the first run as on a
    * replay.
+   *
+   * Each call has a name of up to 100 characters. If the code uses a name again, as in a loop, the calls are
+   * numbered: `charge`, `charge#2`, and so on. Each of them runs. A name must not contain `/`, or end in such
+   * a number, `:compensate`, `:confirm` or `:cancel`. Inside the function of a step, a call such as `s.step`
+   * throws `CONFIG_INVALID`.
+   *
+   * To refuse a plain step, throw `new HoldfastError('STEP_REFUSED', { reason })` before it has any outside
+   * effect. Holdfast takes this as proof that nothing happened, even if you throw it inside `hf.transaction`
+   * or `hf.once`. It does not draw that conclusion from an error that Holdfast itself has thrown inside the
+   * step, or a refusal that `callStep` has received, because the step may have charged a card before that
+   * call. If nothing has happened before, catch that error and throw your own refusal.
+   *
+   * A result can have up to 16 MiB, or 1 MB if it comes from another database. If it is larger or cannot be
+   * stored, a transaction rolls back and fails. Any other step has already had its effect, so the saga
+   * becomes stuck.
+   *
+   * If an aborted step returns within those 5 s, it is compensated with its `result`, although its outcome
+   * still counts as unknown if it has read `signal`. A plain step that takes longer is compensated without a
+   * result, and then a second time with its result when it ends, if its process is still alive. Pass `signal`
+   * to your calls so that they stop in time.
+   *
    * @throws SAGA_STEP_FAILED if the step fails permanently
    * @example
    * ```ts
@@ -511,6 +587,12 @@ export interface SagaContext<
   ): Promise<Stored<Result>>
   /**
    * Try-confirm-cancel: makes a reservation now, and later either confirms or cancels it.
+   *
+   * `s.tcc` (try, confirm, cancel) runs `try` like a plain step. If the saga compensates, `cancel` runs.
+   * Otherwise `confirm` runs right after the pivot, or when the function returns if there is no pivot. The
+   * first confirmation is a point of no return too. `confirm` is retried like a compensation, and makes the
+   * saga stuck if it fails permanently.
+   *
    * @throws SAGA_STEP_FAILED if `try` fails permanently
    * @see Pardon and Pautasso, "Towards distributed atomic transactions over RESTful services" (2011)
    * @example
@@ -565,6 +647,24 @@ export interface SagaContext<
   /**
    * Runs a child saga and waits for its result. If the parent compensates, it cancels the child. A child that
    * has already completed is compensated too. If that child has passed its pivot, the parent becomes stuck.
+   *
+   * Pass ids to children rather than whole records. Checking and encoding their inputs blocks the process, so
+   * with a hundred megabytes in total, the worker can lose its lease before any child has started.
+   *
+   * If the child fails or is cancelled, the call throws `SAGA_STEP_FAILED`. If the child is stuck, the parent
+   * keeps waiting. If the parent compensates, it cancels an unfinished child, and waits for its end. The
+   * `compensate` option determines what happens to the effects that remain:
+   *
+   * | the child | by default | with a function as `compensate` | with `compensate: false` |
+   * | --- | --- | --- | --- |
+   * | is a saga that has completed | it runs its own compensations, and becomes `cancelled` | the function runs instead | its effects stay |
+   * | is a saga that has failed or was cancelled | it has already compensated itself | the function does not run | it has already compensated itself |
+   * | is a job that has completed | its effects stay, and it stays `completed` | the function runs | its effects stay |
+   * | is a job that has failed, or was cancelled after it began | its effects stay | the function runs without a `result`, because the job may have had an effect | its effects stay |
+   *
+   * A completed child that has passed its pivot or confirmed a reservation cannot compensate itself, so by
+   * default its parent becomes stuck. Pass a function or `false` for such a child.
+   *
    * @example
    * ```ts
    * await s.child('checkout', checkout, order)
@@ -579,6 +679,15 @@ export interface SagaContext<
   /**
    * Runs the pivot step. Once it succeeds, the saga no longer compensates. Use the returned context for all
    * later calls. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
+   *
+   * | situation | what happens |
+   * | --- | --- |
+   * | the pivot succeeds | the saga never compensates. Cancellations and its `totalTimeoutMs` no longer apply |
+   * | the pivot is refused in every attempt | the call throws `SAGA_STEP_FAILED`. Unless you catch it, the earlier steps are compensated |
+   * | the pivot fails permanently with any other error | the saga is stuck, because nobody knows whether the pivot took effect |
+   * | a later step fails permanently, even with a refusal | the saga is stuck. Your code cannot catch that failure |
+   * | the function throws after the pivot | the saga is stuck |
+   *
    * @example
    * ```ts
    * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))

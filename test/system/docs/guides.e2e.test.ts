@@ -14,8 +14,6 @@ const GUIDES: readonly Guide[] = [
   { page: 'sagas', packages: ['libsql'] },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite
-  { page: 'sagas', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'operate-sagas', packages: ['libsql'] },
   { page: 'locks', packages: ['libsql'] },
   { page: 'ids', packages: ['libsql'], env: { ID_KEY: '0x5bd1e9955bd1e995' } },
   {

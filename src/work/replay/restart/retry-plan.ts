@@ -15,6 +15,11 @@
  * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which
  *   only an operator can accept.
  *
+ * A call that was compensated or refused runs with a new idempotency key. A dropped `s.receive` gets the same
+ * signal again. A failure that the code has caught stays if another effect has followed it, so a saga that fell
+ * back to a second card does not charge the first one. After a retry, `totalTimeoutMs` no longer applies, but a
+ * cancellation still counts.
+ *
  * @see docs/design/saga-retries-and-callbacks.md
  */
 import { parseError } from '../../../core/error-record.ts'
