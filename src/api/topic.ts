@@ -133,6 +133,10 @@ export interface PublishOptions {
   /**
    * Identifies the event. If you publish twice with the same id and type, each consumer handles the first event and
    * skips the second, as long as it remembers the first (its `retentionMs`). Default: a random UUID.
+   *
+   * Within one transaction, you can repeat an id with the same type and data, and each consumer handles one
+   * event. If the type or data differ, `publish` throws `CONFIG_INVALID`, because the second event would be
+   * lost. Give each event its own id.
    */
   readonly id?: string | undefined
   /**
@@ -169,6 +173,29 @@ export type EventHandlers<Tx, E extends EventSchemas> = {
   readonly [Type in keyof E]?: (tx: Tx, data: SchemaOutput<E[Type]>, context: EventContext) => unknown
 }
 
+/**
+ * | failure | uses up an attempt | what happens next |
+ * | --- | --- | --- |
+ * | The handler cannot acquire a lock, because the lock engine is down | no | retries until it is back |
+ * | The handler throws `new HoldfastError('MESSAGE_INVALID', { reason })` | | a dead letter immediately |
+ * | The handler's connection breaks or goes silent, although the database works | from the third time in a row | a retry after the delay |
+ * | The worker stops or loses its lease | no | the next worker runs the handler again |
+ *
+ * Errors that you throw have the same meaning as in a job. However, a Holdfast error that would fail a job
+ * immediately, such as `PAYLOAD_INVALID` from `publish`, is retried in a handler unless `retry.isFinal` says
+ * otherwise. If a batch fails with a final error, its events are first handled one by one.
+ *
+ * After a deadlock, a serialization failure or a version conflict, Holdfast first repeats the transaction
+ * within the same attempt.
+ *
+ * Retries use at most half of a consumer's handlers, so that new events keep moving. If many keys fail
+ * together, a retry can therefore start later than its delay says.
+ *
+ * A *poison message* is an event that keeps crashing its process, for example by exhausting its memory. To
+ * find such an event, the consumer reacts to two crashes by running the events that were in flight one at a
+ * time. From then on, each crash uses up one of that event's attempts. After five such crashes, it becomes a
+ * dead letter, even if it has attempts left.
+ */
 export interface TopicConsumerOptions extends Omit<ConsumerOptions, 'from'> {
   /**
    * Where a new consumer begins. With `earliest` (the default), it first handles all events that the topic has retained.

@@ -20,6 +20,8 @@ export interface Guide {
   readonly page: string
   /** The page's folder in docs. Default `how-to`. */
   readonly section?: string
+  /** If the page has tabs, the heading of the one to follow. */
+  readonly tab?: string
   /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL, and its name as TEST_DATABASE. */
   readonly packages: readonly string[]
   /** The variables that the page reads, such as the address of a broker. */
@@ -42,6 +44,7 @@ export const NPX = `npx() {
 export async function followGuide({
   page,
   section = 'how-to',
+  tab,
   packages,
   env,
   afterwards,
@@ -50,7 +53,7 @@ export async function followGuide({
   await using database = packages.includes('pg') ? await freshDatabase() : undefined
   linkPackages(folder.path, 'tsx', ...packages)
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  const blocks = readBlocks(readFileSync(join(root, `docs/${section}/${page}.md`), 'utf8'))
+  const blocks = readBlocks(withOnlyTab(readFileSync(join(root, `docs/${section}/${page}.md`), 'utf8'), tab))
   expect.hasAssertions()
 
   for (const [i, { info, text }] of blocks.entries()) {
@@ -75,6 +78,12 @@ export async function followGuide({
     expect(run.stdout.trimEnd().split('\n'), command).toEqual(output.text.split('\n').map(expectedLine))
   }
   await afterwards?.(folder)
+}
+
+function withOnlyTab(markdown: string, tab: string | undefined): string {
+  if (tab === undefined) return markdown
+  const tabs = /^#### (\w+)$.*?(?=^#### |^<!-- end of tabs)/gms
+  return markdown.replace(tabs, (text, heading) => (heading === tab ? text : ''))
 }
 
 export function expectedLine(line: string): unknown {

@@ -54,15 +54,16 @@ it('run-in-production prints the output that it shows', async () => {
 
 // These guides use the topic `orders` without a prefix, so they do not share a server with other tests.
 it.for([
-  { page: 'nats', start: ownNats, drivers: ['@nats-io/transport-node', '@nats-io/jetstream'] },
-  { page: 'rabbitmq', start: ownRabbitmq, drivers: ['rabbitmq-client'] },
-])('$page prints the output that it shows', async ({ page, start, drivers }, { skip }) => {
+  { tab: 'NATS', start: ownNats, drivers: ['@nats-io/transport-node', '@nats-io/jetstream'] },
+  { tab: 'RabbitMQ', start: ownRabbitmq, drivers: ['rabbitmq-client'] },
+])('brokers prints the output that it shows for $tab', async ({ tab, start, drivers }, { skip }) => {
   const server = await start()
-  if (server === undefined) return skip(`${page} is not installed`)
+  if (server === undefined) return skip(`${tab} is not installed`)
   onTestFinished(() => server.kill())
   await followGuide({
-    page: `brokers/${page}`,
+    page: 'brokers',
+    tab,
     packages: ['libsql', 'zod', ...drivers],
-    env: { [`${page.toUpperCase()}_URL`]: server.url },
+    env: { [`${tab.toUpperCase()}_URL`]: server.url },
   })
 })

@@ -36,6 +36,28 @@ import type { RoundEntry } from './rounds.ts'
 import { StartPositions } from './start-positions.ts'
 import { KafkaTopics, type TopicSettings } from './topics.ts'
 
+/**
+ * - Keys are hashed with murmur2, as in Java and kafkajs. For librdkafka and kcat, set
+ *   `partitioner=murmur2_random`.
+ * - Running consumers notice added partitions within five seconds, and publishers within ten. As with any
+ *   Kafka client, the keys that move to a new partition can then overtake their older messages.
+ * - Compacted topics work. A consumer receives the records that compaction has left.
+ * - `from: 'latest'` stores the first position of each group in the compacted topic `holdfast.group-starts`
+ *   (or `<prefix>.group-starts`), and creates that topic if necessary. The positions in all partitions are
+ *   fixed when the group first starts. Partitions that are added later are read from their start. messages
+ *   that it has already handled. If the offset is beyond the end, the group reads the whole partition again.
+ * - After such a reset, Holdfast may not detect that the log was truncated and has grown again. Detection
+ *   resumes when the group acknowledges its next message. The same limit applies if `from: 'latest'` starts
+ *   right after an unreadable batch.
+ * - If a node enforces a quota, the process waits for as long as the node asks, and logs one warning. That
+ *   time does not count towards any timeout.
+ * - A process opens at most four connections per node, whatever the number of consumers.
+ * - Aborted transactions are skipped (`read_committed`).
+ * - gzip and lz4 are always supported. zstd needs Node 22.15, and snappy from Java (or from a topic's
+ *   `compression.type`) needs version 2.15 of the driver. A batch that cannot be read stops its partition
+ *   with an error, and is not skipped. The error names the offset. Upgrade, or move the group past the batch.
+ * - A fetch is limited to 1 MiB per partition, or one larger batch, before decompression.
+ */
 export interface KafkaOptions {
   /** `host:port` of one or more nodes. */
   readonly bootstrapBrokers: readonly string[]

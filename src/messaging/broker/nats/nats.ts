@@ -40,6 +40,24 @@ export interface NatsClient {
   readonly headers: () => NatsHeadersLike
 }
 
+/**
+ * - If a stream's subjects are exactly `X.0` to `X.n`, each subject is a partition. Running processes notice
+ *   added subjects, and the keys that move can then overtake their older messages. Any other stream is one
+ *   partition, which one process reads at a time.
+ * - A message goes to the subject of its partition. In other streams it goes to the first subject, with the
+ *   key in place of wildcards. A topic's `encode` can choose the subject.
+ * - If a stream cannot have the topic's name, its special characters are encoded: `order.placed` becomes
+ *   `order=2Eplaced`.
+ * - Each subscription replaces the group's consumer, so that redelivery keeps the order. Publishers replace
+ *   consumers whose position is beyond the end of a restored stream, so they also need permission to manage
+ *   consumers.
+ * - A consumer's description has its store's mark, and the start of a group with `from: 'latest'`. Do not
+ *   edit it. If you delete a group's consumers, it continues at the position in its database. If you delete
+ *   their stream, the group is new.
+ * - The message body is the payload, and your headers are NATS headers. Holdfast adds `holdfast-id`,
+ *   `holdfast-key`, `holdfast-checksum`, `holdfast-published-at`, `Nats-Msg-Id` and `Nats-Expected-Stream`. A
+ *   header that NATS would reject, trim or interpret travels as JSON in `holdfast-headers`.
+ */
 export interface NatsOptions {
   /** Whether publishers and consumers create a missing stream. By default, they wait for it. */
   readonly createTopics?: boolean | undefined

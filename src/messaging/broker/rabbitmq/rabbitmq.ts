@@ -65,6 +65,40 @@ const DIRECT_EXCHANGE =
 
 const OTHER_ARGUMENTS = 'to read this queue as it is, name it in the queues option'
 
+/**
+ * | | settings |
+ * | --- | --- |
+ * | exchange | topic, durable. An existing exchange keeps its type |
+ * | queue | bound with `#`; durable; `x-queue-type: quorum`, `x-single-active-consumer: true`, `x-delivery-limit: 1000000000` |
+ * | `<topic>:<group>:owner` | an empty quorum queue, whose argument `x-max-length-bytes` is the mark of the store that reads the group's queue. Only `createTopics` creates it |
+ *
+ * - Holdfast creates no queue on a `direct` exchange, because `#` is not a wildcard there. The worker's log
+ *   and health report `DESTINATION_UNAVAILABLE` until you give it a queue. Holdfast needs the `configure`
+ *   permission on the exchange to learn its type.
+ * - If the group's queue already exists with other arguments, its consumer and the messages of its topic wait
+ *   with the same error. Other topics continue, except for later messages with the same keys. To read that
+ *   queue as it is, name it in the `queues` option.
+ * - The delivery limit is practically infinite, because by default RabbitMQ 4 *deletes* a message after 20
+ *   deliveries. A queue of your own needs a limit of at least 20. A consumer moves a message to its database
+ *   after 10 deliveries, so restarts do not use that limit up.
+ * - The routing key is the event's key, unless the topic's `encode` returns another one.
+ * - Messages are persistent, and have a `messageId`. Your headers are AMQP headers, and Holdfast adds
+ *   `holdfast-id`, `holdfast-key`, `holdfast-checksum` and `holdfast-published-at`. The headers
+ *   `amqp_contentType`, `amqp_contentEncoding`, `amqp_correlationId`, `amqp_replyTo`, `amqp_type` and
+ *   `amqp_appId` stand for the properties, in both directions.
+ * - All headers must fit in one frame, which has 8,192 bytes unless you raise `frameMax` on the connection.
+ *   An event with larger headers, or with a header named `CC` or `BCC`, becomes a dead letter.
+ * - Without `createTopics` and the permission to declare the queue `…:owner`, Holdfast cannot notice that two
+ *   stores read the same queue. Each then gets only a part of the events, so give each service its own
+ *   queues.
+ * - If a node is killed within seconds of creating a queue, it can lose the queue, because it writes the list
+ *   of queues to disk with a delay. Declare groups well before the first message.
+ * - The driver decodes string headers as UTF-8. Send a binary header as a byte array to keep its bytes.
+ *
+ * A process has two connections. During a memory or disk alarm, RabbitMQ stops reading the one that
+ * publishes, and new events wait in the outbox. Consumers continue on the other, so they can empty the queues
+ * and end the alarm.
+ */
 export interface RabbitMqOptions {
   /**
    * Whether publishers and consumers create a missing exchange, and the queue of a group. By default, they
