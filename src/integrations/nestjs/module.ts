@@ -97,6 +97,25 @@ const OLD_NESTJS =
  * worker of your own in a field, that worker runs its definitions with its own limits, and the module starts
  * and stops it too.
  *
+ * A worker in such a field keeps its definitions. `HOLDFAST_WORKER` then starts, stops and drains it together
+ * with the module's worker, and reports the health of both. If any other worker starts with a definition that
+ * the module runs, its limits would not hold, so the start fails with `CONFIG_INVALID`.
+ *
+ * 1. The `onModuleInit` and `onApplicationBootstrap` hooks of your providers run. They can publish and start
+ * sagas. 2. The worker starts. The application listens without waiting for it. Without an HTTP server, the
+ * worker waits for `enableShutdownHooks`. Until then, `run` and `result` throw `CONFIG_INVALID` unless
+ * another process runs that work. 3. At shutdown, the worker keeps running while a caller in this process
+ * waits for `run` or `result`, because there may be no other worker. This takes at most 5 s, or half of
+ * `drainTimeoutMs` if that is less, and counts towards that timeout. 4. The worker stops. Callbacks finish
+ * before the first `onModuleDestroy` hook of your providers, so they can still use every provider. 5. NestJS
+ * closes the HTTP server. Requests in flight can still publish. Their events are delivered by another process
+ * or after the restart. 6. The module closes `hf`. Then TypeORM closes its pool.
+ *
+ * NestJS cannot close the HTTP server while a request is waiting for a result, and after step 4 only another
+ * process can produce that result. So once `drainTimeoutMs` has passed since the shutdown began, `run` and
+ * `result` throw `WAIT_TIMEOUT`, although each call gets at least 5 s. The job or saga is not cancelled, and
+ * continues in the next worker. A process that runs no worker has no such limit.
+ *
  * @example
  * ```ts
  * import { holdfast } from 'holdfast/typeorm'
