@@ -41,6 +41,26 @@ export type * from './model/work-items.ts'
  *
  * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws
  * CONFIG_INVALID. A null result means that the item does not exist, or that the database was never migrated.
+ *
+ * Errors form one group if their innermost cause has the same name and code. An HTTP status counts as a code.
+ * The database's errors also differ by their constraint or column, and errors without a code by the line that
+ * threw them.
+ *
+ * Each worker adds its counts on the minute, and when it stops or ends a drain. A process that is killed
+ * loses those of its last minute. Rows are deleted after 24 hours.
+ *
+ * | figure | meaning |
+ * | --- | --- |
+ * | handled | handled events, and completed jobs and sagas |
+ * | retried | failed attempts that are followed by a retry |
+ * | failed | dead letters, and work that failed or became stuck. The chart Failed attempts adds the retried ones |
+ * | backlog | work that is due or waits for a retry. A delay or a sleep does not count until it has passed |
+ * | lag | for how long the oldest item had been due. It is unknown while no worker runs |
+ *
+ * One running worker counts the backlog of all kinds at the end of each minute, exactly up to a million for
+ * each. Open pages only read that count. If no worker runs, or workers only drain, the backlog is unknown.
+ * The rate is an average over the minutes since the backlog last changed its direction, and over at most
+ * five. A kind shows no backlog if its workers handle that much within five seconds.
  */
 export interface Admin {
   /** Names the database and the schema. */

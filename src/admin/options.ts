@@ -21,6 +21,10 @@ export interface AdminOptions {
   /**
    * Removes secrets from application data and error messages before they are shown or searched. Default:
    * nothing is hidden.
+   *
+   * The audit log has the payload of an operator's signal, and the result of a skipped step. `redact`
+   * receives such a value under the name of each saga that got it. If one name hides the value, it is hidden.
+   * With `redact`, the audit log also hides the text of each search.
    */
   readonly redact?: Redact | undefined
   /**
