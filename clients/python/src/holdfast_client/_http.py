@@ -112,6 +112,14 @@ class Service(_HttpService[Db, object]):
     because it identifies these records. PostgreSQL ends a transaction that sends no statement for
     `idle_timeout_ms`, so that a frozen process cannot keep its locks. With only external steps, `connect` can
     be None.
+
+    `db` is a proxy that works with `isinstance` and `sqlalchemy.inspect`. A few psycopg2 functions, such as
+    `as_string`, do not accept it, so pass them a cursor instead.
+
+    Errors that use up an attempt go to the `holdfast` logger, rather than to the caller. The log entry names
+    the event, or the step and its transaction, and lists each error in an exception group. Its `exc_info` is
+    a copy of the error that keeps the class names, frames and causes, so that Sentry can group it. The copy
+    leaves out SQL values, secrets in URLs, and local variables.
     """
 
     def __init__(

@@ -56,6 +56,10 @@ async def publish(
     can also be an aware `datetime`. A time in the past means no delay. In `data`, a UUID, a Decimal, a date
     or a time becomes a string. An `int` key is the same key as its text. Raises InvalidArgumentError before
     it writes.
+
+    `headers` are strings, up to 16 KiB as JSON. `max_payload_bytes` is 1 MiB by default, which is also the
+    most that `holdfast serve` delivers. With `order="commit"`, publish several keys in sorted order to avoid
+    deadlocks.
     """
     key = str(int(key)) if isinstance(key, int) and not isinstance(key, bool) else as_text(cast(str, key))
     message_id = as_text(uuid.uuid4() if id is None else id)
