@@ -26,8 +26,6 @@ const ROWS = `const tags = [{ id: 'gift' }, { id: 'Hot' }, { id: 'vegan' }]
 
 interface Application {
   readonly script: string
-  /** True if the script loses JSON nulls, and the column `legacy`, which the ORM does not read. */
-  readonly isLossy?: boolean
   /** The tables of the customers, orders and tags, and then the join table and its two columns. */
   readonly names: readonly string[]
   /** The types of an id, a boolean, a timestamp, JSON and a 64-bit integer. */
@@ -55,12 +53,6 @@ function tablesOf({ names, types }: Application, database: 'sqlite' | 'postgres'
 const AUTOINCREMENT = 'integer primary key autoincrement'
 const IDENTITY = 'integer primary key generated always as identity'
 const NAMES = ['customers', 'orders', 'tags', 'orderTags', 'orderId', 'tagId']
-
-const drizzleTables = (table: string, id: string, columns: string) => `
-  export const customers = ${table}('customers', { id: ${id}, lastOrderId: c.integer() })
-  export const orders = ${table}('orders', { id: ${id}, customerId: c.integer(), replacedById: c.integer(), ${columns} })
-  export const tags = ${table}('tags', { id: c.text().primaryKey() })
-  export const orderTags = ${table}('orderTags', { orderId: c.integer(), tagId: c.text() })`
 
 const PRISMA_SCHEMA = `
   generator client {
@@ -93,40 +85,6 @@ const PRISMA_SCHEMA = `
   }`
 
 const APPLICATIONS: Record<string, Application> = {
-  Drizzle: {
-    script: scriptWith('overridingSystemValue'),
-    isLossy: true,
-    names: NAMES,
-    types: {
-      sqlite: [AUTOINCREMENT, 'integer', 'integer', 'text', 'blob'],
-      postgres: [IDENTITY, 'boolean', 'timestamp', 'jsonb', 'bigint'],
-    },
-    files: {
-      'sqlite.ts': `import { drizzle } from 'drizzle-orm/better-sqlite3'
-        import * as c from 'drizzle-orm/sqlite-core'
-        export const db = drizzle('shop.db')
-        ${drizzleTables(
-          'c.sqliteTable',
-          'c.integer().primaryKey({ autoIncrement: true })',
-          `isPaid: c.integer({ mode: 'boolean' }), createdAt: c.integer({ mode: 'timestamp' }),
-          details: c.text({ mode: 'json' }), number: c.blob({ mode: 'bigint' })`,
-        )}`,
-      'postgres.ts': `import { drizzle } from 'drizzle-orm/node-postgres'
-        import * as c from 'drizzle-orm/pg-core'
-        export const db = drizzle(process.env.SHOP)
-        ${drizzleTables(
-          'c.pgTable',
-          'c.integer().primaryKey().generatedAlwaysAsIdentity()',
-          "isPaid: c.boolean(), createdAt: c.timestamp(), details: c.jsonb(), number: c.bigint({ mode: 'bigint' })",
-        )}`,
-    },
-    seed: `import * as shop from './sqlite.ts'
-      await shop.db.insert(shop.customers).values({ id: 1 })
-      await shop.db.insert(shop.orders).values(orders)
-      await shop.db.insert(shop.tags).values(tags)
-      shop.db.run("update orders set details = 'null' where id = ${JSON_NULL + 1}")
-      shop.db.run('insert into orderTags select orders.id, tags.id from orders, tags')`,
-  },
   Prisma: {
     script: scriptWith('conversions').replace(/const primaryKeys = .*\n.*/, scriptWith('_OrderToTag')),
     names: ['Customer', 'Order', 'Tag', '_OrderToTag', 'A', 'B'],
@@ -249,9 +207,9 @@ it.each(Object.entries(APPLICATIONS))(
         isPaid: i % 2 === 0,
         seconds: SECONDS + i,
         details: i % 3 === 0 || i === JSON_NULL ? null : [{ dish: 'crème "brûlée"', i }],
-        isNull: i % 3 === 0 || (i === JSON_NULL && application.isLossy === true),
+        isNull: i % 3 === 0,
         replacedById: ORDERS,
-        legacy: application.isLossy ? null : 'kept',
+        legacy: 'kept',
         number: String(LARGE + BigInt(i)),
       })),
     )

@@ -45,5 +45,11 @@ it('prints the output that the page shows, and its saga outlasts an outage of th
     await Promise.all([worker, restarted])
     expect([await balanceIn(eu), await balanceIn(us)]).toEqual([63 - 7, 137 + 7])
   }
-  await followGuide({ page: 'scaling/across-shards', packages: ['pg'], env, afterwards })
+  await followGuide({
+    page: 'outgrowing-one-database',
+    section: 'explanation',
+    packages: ['pg'],
+    env,
+    afterwards,
+  })
 })

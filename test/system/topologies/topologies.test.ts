@@ -33,8 +33,10 @@ const runs = TOPOLOGIES.filter(({ needsCitus }) => CITUS_URL || !needsCitus).fla
   topology.libraries.map((library) => [topology.title, library, topology] as const),
 )
 
-it('the scaling page has a column for each topology', () => {
-  expect(documentedTable()[0]?.slice(1)).toEqual(TOPOLOGIES.map(({ title }) => title))
+it('the scaling page names each topology', () => {
+  const titles = TOPOLOGIES.map(({ title }) => title)
+  expect(documentedSection().replaceAll('\n', ' ')).toContain(`: ${titles.join(', ')}.`)
+  for (const [, topology] of documentedExceptions()) expect(titles).toContain(topology)
 })
 
 it.for(runs)(
@@ -147,21 +149,22 @@ async function startWorker(deployment: Deployment) {
   return worker
 }
 
-/** Returns the column of a topology, by the titles of its rows. */
+/** Returns the outcome of each capability on a topology, which is "yes" unless the page lists an exception. */
 function documentedFor(title: string): Record<string, string> {
-  const [header = [], ...rows] = documentedTable()
-  return Object.fromEntries(rows.map((cells) => [cells[0], cells[header.indexOf(title)]]))
+  const capabilities = [...TABLES.map((own) => CAPABILITIES[own].title), COMMANDS]
+  const exceptions = documentedExceptions().filter(([, topology]) => topology === title)
+  return Object.fromEntries([
+    ...capabilities.map((capability) => [capability, 'yes']),
+    ...exceptions.map(([capability, , error]) => [capability, error]),
+  ])
 }
 
-/** Returns the cells of the page's table, row by row, beginning with its header. */
-function documentedTable(): string[][] {
+/** Returns the capability, the topology and the error of each row in the page's table. */
+function documentedExceptions(): string[][] {
+  return [...documentedSection().matchAll(/^\| (.+) \| (.+) \| (`\w+`) \|$/gm)].map((row) => row.slice(1))
+}
+
+function documentedSection(): string {
   const page = readFileSync('docs/explanation/outgrowing-one-database.md', 'utf8')
-  const [table = ''] = /^\|.*?(?=\n\n)/ms.exec(page.slice(page.indexOf('## What works where'))) ?? []
-  const rows = table.split('\n').filter((line) => !line.includes('---'))
-  return rows.map((line) =>
-    line
-      .split('|')
-      .slice(1, -1)
-      .map((cell) => cell.trim()),
-  )
+  return page.slice(page.indexOf('## What works where'))
 }
