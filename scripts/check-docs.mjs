@@ -17,6 +17,7 @@ const TEXT_FRAGMENT = ':~:text='
 const pages = [
   ...['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'clients/python/README.md', 'bench/README.md'],
   ...filesUnder('docs', '.md'),
+  ...filesUnder('devtools/docs', '.md'),
   ...filesUnder('examples', '.md'),
 ]
 const problems = []

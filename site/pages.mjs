@@ -10,6 +10,10 @@ export const PAGES = new Map([
   ['CHANGELOG.md', 'changelog.md'],
   ['CONTRIBUTING.md', 'contributing/index.md'],
   ['clients/python/README.md', 'reference/python.md'],
+  ...filesUnder('devtools/docs', '.md').map((path) => [
+    path,
+    path.replace('docs/', '').replace('README', 'index'),
+  ]),
   ...filesUnder('examples', 'README.md').map((path) => [
     path,
     path === 'examples/README.md' ? 'examples/index.md' : `examples/${posix.basename(dirname(path))}.md`,
@@ -81,7 +85,7 @@ export function sidebar() {
     }),
   }))
   const missing = [...PAGES.keys()].filter(
-    (page) => /^(?!docs\/design\/(?!README)).*\.md$/.test(page) && !listed.has(page),
+    (page) => /^(?!docs\/design\/(?!README)|devtools\/docs\/design\/).*\.md$/.test(page) && !listed.has(page),
   )
   if (missing.length > 0) throw new Error(`docs/README.md does not list ${missing.join(', ')}`)
   return groups

@@ -1,5 +1,5 @@
 /**
- * The values that the `holdfast` process and the application's processes exchange. See docs/design/hunt-at-the-wire.md.
+ * The values that the `holdfast` process and the application's processes exchange. See devtools/docs/design/hunt-at-the-wire.md.
  *
  * A hunt records one run of the user's tests, and then replays pairs of the recorded calls to search for races.
  * - A *call* is an HTTP request, a job, or a run of `hunt.operation`. An *action* holds what is needed to replay a

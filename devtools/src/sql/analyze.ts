@@ -1,4 +1,4 @@
-/** Describes what a statement does, as far as its text shows. See docs/design/reading-sql.md. */
+/** Describes what a statement does, as far as its text shows. See devtools/docs/design/reading-sql.md. */
 import { operandOf } from './conditions.ts'
 import { cachedByText, findNodes, lastName, parseSql, type SqlNode, unwrap } from './parser.ts'
 import { type Reference, referencesOf } from './references.ts'

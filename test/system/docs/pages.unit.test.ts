@@ -65,7 +65,7 @@ it('race.md lists all fields and options of a race', () => {
   const lists = source.matchAll(/v\.object\(\{.*?\} satisfies/gs)
   const allowed = [...lists].map(([list]) => [...list.matchAll(/^ +(\w+): v\./gm)].map(([, name]) => name))
   expect(allowed).toHaveLength(2)
-  const [options = ''] = page('reference/race.md').split('## Running it')
+  const [options = ''] = page('../devtools/docs/race.md').split('## Running it')
   const listed = [...options.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)
   expect(listed.sort()).toEqual(allowed.flat().sort())
 })

@@ -1,5 +1,5 @@
 /**
- * Lists the possible races between the recorded statements. Pure. See docs/design/hunt.md.
+ * Lists the possible races between the recorded statements. Pure. See devtools/docs/design/hunt.md.
  *
  * A *conflict* consists of two statements of one call, and a statement of another call (the *rival*) that may cause a
  * race if it runs between them. An *example* is a pair of recorded calls with which the search can test a conflict. A

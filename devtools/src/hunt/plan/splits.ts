@@ -5,7 +5,7 @@
  *
  * Two calls can only be non-serializable if their conflicts form a cycle, which requires one call to have two
  * statements that both conflict with the rival. A single schedule exposes that cycle: the call pauses before its second
- * statement, the rival runs completely, and then the call finishes. This is a *split*. See docs/design/hunt.md.
+ * statement, the rival runs completely, and then the call finishes. This is a *split*. See devtools/docs/design/hunt.md.
  *
  * @see Ketsman, Koch, Neven, Vansummeren 2020, Deciding Robustness for Lower SQL Isolation Levels
  */

@@ -1,5 +1,5 @@
 /**
- * Searches the conflicts until all have a result or the timeout expires. See docs/design/hunt.md.
+ * Searches the conflicts until all have a result or the timeout expires. See devtools/docs/design/hunt.md.
  *
  * - A *conflict* is a possible race between statements of two calls.
  * - A *candidate* is a pair of recorded calls that may expose a conflict. `agenda.ts` tracks the candidates, and

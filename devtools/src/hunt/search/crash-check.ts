@@ -1,5 +1,5 @@
 /**
- * Checks whether a crash can leave a request half done. See docs/design/hunt-half-done.md.
+ * Checks whether a crash can leave a request half done. See devtools/docs/design/hunt-half-done.md.
  *
  * No process is killed. A crash would leave the rows of the last commit, so the rows are saved at each commit. For each
  * commit, the check restores those rows and sends the request again, as a client's retry would. If writes stay missing,

@@ -1,5 +1,5 @@
 /**
- * Replays the calls of Python and Ruby tests by forking the test process. See docs/design/hunt-forks-tests.md.
+ * Replays the calls of Python and Ruby tests by forking the test process. See devtools/docs/design/hunt-forks-tests.md.
  *
  * The tests run again on a clone of the database, and fork before each call that the search needs. The child process,
  * called an *image*, stays paused there. Its *key*, such as `test_pay#2`, names the test and the number of the call.

@@ -1,6 +1,6 @@
 /**
  * Detects a task that blocks the event loop, for example with an endless loop. A timer in the same event loop
- * would never fire, so the watchdog runs in its own thread. See docs/design/race-tasks-that-spin.md.
+ * would never fire, so the watchdog runs in its own thread. See devtools/docs/design/race-tasks-that-spin.md.
  */
 
 import { url as debuggedAt } from 'node:inspector'

@@ -1,7 +1,7 @@
 /**
  * Computes the footprint of each step: the tables that it reads, locks or commits changes to. Two adjacent
  * steps whose footprints do not conflict can be swapped without changing the outcome. The search uses this to
- * postpone equivalent schedules. See docs/design/race-sleep-sets.md.
+ * postpone equivalent schedules. See devtools/docs/design/race-sleep-sets.md.
  */
 import { classifyStatement, type StatementEffect } from '../../sql/classify-statement.ts'
 import type { Relations } from '../../sql/relations.ts'
