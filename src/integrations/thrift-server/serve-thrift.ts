@@ -37,6 +37,11 @@ const PROBE_LIMIT_MS = 5_000
  * Serves jobs, sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
  * listening. Its `ready` promise resolves when the database and the lock engine are usable too.
  *
+ * Clients receive error codes, but no stack traces or driver errors. Their `health` call needs no token. One
+ * call returns at most 10,000 ids. `stop` interrupts waiting calls with `Unavailable`, and leaves locks held.
+ * Clients that wait for the same lock queue in the server's memory, so `holdfast locks` shows at most one
+ * waiter for each server.
+ *
  * @throws CONFIG_INVALID if an option is invalid, `token` is missing, or the port is in use
  * @example
  * ```ts

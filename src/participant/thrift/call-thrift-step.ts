@@ -55,6 +55,16 @@ export const TlsOption = v.pick(Options, ['tls'])
  * Calls one phase of a step at `thrift://HOST:PORT/ACTION`, or with TLS at `thrifts://`. Makes one attempt.
  * It uses ThriftPy's default transport (buffered), unless the URL ends with `?transport=framed`.
  * For a multiplexed server, add `service=NAME` to the query.
+ *
+ * If the participant cannot be reached, lacks the step or rejects the token, or the TLS handshake fails, a
+ * saga retries without counting the attempt. So it does after `Unavailable`, whose outcome is unknown. After
+ * a timeout, a lost connection, an unreadable reply or `Failed`, it retries, and finally compensates this
+ * step too. `Refused` and `Invalid` are not retried.
+ *
+ * A connection is only reused during its first 500 ms, because some servers serve one connection per worker.
+ * Each new TLS connection costs a handshake and a call of `holdfastProbe`, because a proxy completes the
+ * handshake even while the service is down.
+ *
  * @throws the same errors as `callStep`. If the connection is lost or `timeoutMs` passes after the request
  * was sent, STEP_UNANSWERED has the outcome `unknown`.
  * @example

@@ -172,7 +172,7 @@ it.each([
 
     await using service = await startParticipant(kind)
     const [port = 0] = await freePorts(1)
-    const reference = readFileSync(new URL('../../../docs/reference/thrift.md', import.meta.url), 'utf8')
+    const reference = readFileSync(new URL('../../../docs/reference/serve.md', import.meta.url), 'utf8')
     const [, recipe = ''] = /```ini\n(.*?)```/s.exec(reference) ?? []
     writeFileSync(
       folder.file('stunnel.conf'),

@@ -1,5 +1,5 @@
 /**
- * Holdfast over Thrift: binary protocol, buffered or framed transport. docs/reference/thrift.md has the rules and limits.
+ * Holdfast over Thrift: binary protocol, buffered or framed transport. docs/reference/serve.md has the rules and limits.
  *
  * JSON travels as text. Close a connection after a time-out, because the late reply may still arrive on it.
  */
