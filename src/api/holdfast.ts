@@ -73,14 +73,13 @@ export interface HoldfastOptions {
    * Carries a value, such as the current tenant, from a request to its background work. Holdfast stores the
    * value with each event, job or other work item, and restores it while their code runs. Default: that code
    * sees none of the caller's AsyncLocalStorage values.
-   */
-  // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
-  /**
+   *
    * `capture` returns plain JSON of at most 4,096 bytes, or undefined. `restore` runs around each attempt,
    * before its transaction begins, and around the code of a saga. It must call `run` and return the result,
    * and is not called if nothing was captured. If it throws, the attempt is retried, or the saga becomes
    * stuck if its code has not begun. A batch contains only events with the same value.
    */
+  // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
   readonly context?: ContextCarrier<any> | undefined
 }
 

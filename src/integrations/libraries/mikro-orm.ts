@@ -61,7 +61,6 @@ interface PoolOptions {
  *
  * `tx` has the request's filters, schema and session context, but not its entities, nor the settings of a
  * fork outside the request context. `orm.em` joins the callback's transaction, whereas a fork does not.
- * Holdfast flushes after each callback, so call `tx.flush()` only if you need generated ids.
  *
  * @throws UNSUPPORTED for another database, or an untested version
  * @example

@@ -22,13 +22,18 @@ function campaign(name) {
   const locks = createLocks(hf, { engine: etcdLocks(etcd), owner: name })
   let onElected
   const elected = new Promise((resolve) => (onElected = resolve))
-  const importer = defineLeader(hf, 'importer', async (term) => {
-    const ended = once(term.signal, 'abort')
-    console.log(`${name} leads`)
-    await write(name, term)
-    onElected(term)
-    await ended
-  }, { locks })
+  const importer = defineLeader(
+    hf,
+    'importer',
+    async (term) => {
+      const ended = once(term.signal, 'abort')
+      console.log(`${name} leads`)
+      await write(name, term)
+      onElected(term)
+      await ended
+    },
+    { locks },
+  )
   const worker = hf.worker([importer])
   return { worker, elected, started: worker.start() }
 }

@@ -43,4 +43,6 @@ leave(bar, 3)
 send(door, bar)
 send(bar, door)
 for (const { state } of [door, bar])
-  console.log(`${state.status.value}: ${gCounter.total(state.visits)} visits, ${pnCounter.total(state.guests)} guests`)
+  console.log(
+    `${state.status.value}: ${gCounter.total(state.visits)} visits, ${pnCounter.total(state.guests)} guests`,
+  )
