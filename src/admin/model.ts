@@ -46,8 +46,8 @@ export type * from './model/work-items.ts'
  * The database's errors also differ by their constraint or column, and errors without a code by the line that
  * threw them.
  *
- * Each worker adds its counts on the minute, and when it stops or ends a drain. A process that is killed
- * loses those of its last minute. Rows are deleted after 24 hours.
+ * For the history, each worker adds its counts on the minute, and when it stops or ends a drain. A process
+ * that is killed loses those of its last minute. Rows are deleted after 24 hours.
  *
  * | figure | meaning |
  * | --- | --- |

@@ -50,6 +50,9 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * becomes `{ AB: 2, ab: 2 }`. Normalize such keys in the job's function, or let the schema return them in a
    * new field.
    *
+   * Sort and filter long lists outside the schema, because matching their items otherwise takes quadratic
+   * time.
+   *
    * Some inputs stay unchecked. At the start, Holdfast applies the schema to its own output. If the schema
    * changes or rejects that output, no worker can safely apply it again, and the job gets the input exactly
    * as it was stored. That concerns a schema that turns euros into cents, for example, or one that accepts
@@ -77,9 +80,8 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * The timeout of each attempt. After it, the attempt's `signal` aborts and the job is retried. Default
    * 14,400,000, which is four hours.
    *
-   * `timeoutMs` limits each attempt, by default to four hours. After the abort, the attempt's open
-   * `transaction` calls roll back, and new ones throw. The worker waits another 5 s for the function
-   * (`abandonTimeoutMs`). The outcome depends on what the function does:
+   * After the abort, the attempt's open `transaction` calls roll back, and new ones throw. The worker waits
+   * another 5 s for the function (`abandonTimeoutMs`). The outcome depends on what the function does:
    *
    * | after the abort, the function | the attempt |
    * | --- | --- |
@@ -92,7 +94,7 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * Checking the signal or passing it to a function such as `fetch` counts as using it, but logging the
    * context does not.
    *
-   * If the function is still running after those 5 s, its retry can overlap it, and its effects can happen
+   * If the function is still running after 5 s, its retry can overlap it, and its effects can happen
    * twice. If it then succeeds by the rule above, the job completes with that result, and no new attempt
    * begins. A retry that is already running is not aborted, and its own success wins. If the job has used up
    * its attempts before, it stays `failed`.
@@ -181,9 +183,9 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * keys. Retries count too, and `onFailure` does not. The windows are fixed, so up to twice the limit can
    * begin around the boundary between two windows. Default: no limit.
    *
-   * It then waits behind the jobs of its priority that were due earlier, so a few failing jobs cannot take
-   * every window. With `concurrencyPerKey`, a retry that is due still comes before the other jobs of its own
-   * key. `onFailure` does not count, and does not wait.
+   * A retry that finds the window full waits behind the jobs of its priority that were due earlier, so a few
+   * failing jobs cannot take every window. With `concurrencyPerKey`, a retry that is due still comes before
+   * the other jobs of its own key. `onFailure` does not count, and does not wait.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. `limit` can be a function, as for `concurrencyPerKey`. Default: no limit. */
@@ -211,7 +213,7 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
    * job's handle, and restarts its delay. If the job has begun, a new job waits until it has ended. Default: each start
    * creates a job.
    *
-   * - The second job also waits while the first is retrying or stuck. So an older input never overwrites the
+   * - A new job also waits while the previous one is retrying or stuck. So an older input never overwrites the
    *   effect of a newer input.
    * - For the same reason, `totalTimeoutMs` counts only from when a worker begins the job. The last change
    *   cannot expire while it waits.

@@ -154,8 +154,8 @@ export interface TransactionStepOptions<Tx, Result>
    * A step with `on`, and `s.twoPhase`, wait for a database whose tables are missing or have another version,
    * without using up their attempts.
    *
-   * The records of `s.transaction` and `s.twoPhase` in other databases need no such care. The saga's workers
-   * delete them only when they are 30 days older than the oldest unfinished saga.
+   * The records of `s.transaction` and `s.twoPhase` in other databases need no retention setting. The saga's
+   * workers delete them only when they are 30 days older than the oldest unfinished saga.
    */
   readonly on?: StepDatabase<Tx>
   /** The isolation level of the step and its compensation. Default: the database's level. */
@@ -462,7 +462,7 @@ interface Common<Self, Signals extends SignalSchemas, Progress> {
    * Runs the branches concurrently. When the first branch finishes, aborts and compensates the other
    * branches. Then returns the result of that first branch, or throws its error.
    *
-   * Signals that they have received can be received again. Inside a branch, the outer `s` throws
+   * Signals that the losers have received can be received again. Inside a branch, the outer `s` throws
    * `CONFIG_INVALID`.
    *
    * @example
@@ -524,10 +524,10 @@ export interface SagaContext<
    * stored, a transaction rolls back and fails. Any other step has already had its effect, so the saga
    * becomes stuck.
    *
-   * If an aborted step returns within those 5 s, it is compensated with its `result`, although its outcome
-   * still counts as unknown if it has read `signal`. A plain step that takes longer is compensated without a
-   * result, and then a second time with its result when it ends, if its process is still alive. Pass `signal`
-   * to your calls so that they stop in time.
+   * If an aborted step returns within the worker's `abandonTimeoutMs`, it is compensated with its `result`,
+   * although its outcome still counts as unknown if it has read `signal`. A plain step that takes longer is
+   * compensated without a result, and then a second time with its result when it ends, if its process is
+   * still alive. Pass `signal` to your calls so that they stop in time.
    *
    * @throws SAGA_STEP_FAILED if the step fails permanently
    * @example

@@ -50,8 +50,9 @@ export interface JobContext<Tx = OwnTransaction, Progress = unknown> {
    * A transaction that only reads also keeps its first result. Use `hf.transaction` for a read that must be
    * fresh in each attempt.
    *
-   * Your code can repair such a failure by making the same call again. If that call succeeds, the attempt can
-   * complete. Holdfast does not repeat the call for you, because its callback may have consumed a stream.
+   * After an outage, your code can repair a failed call with `hf` by making the same call again. If that call
+   * succeeds, the attempt can complete. Holdfast does not repeat the call for you, because its callback may
+   * have consumed a stream.
    *
    * | the failed call | is repaired by a call with the same |
    * | --- | --- |
