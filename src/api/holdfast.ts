@@ -73,6 +73,11 @@ export interface HoldfastOptions {
    * Carries a value, such as the current tenant, from a request to its background work. Holdfast stores the
    * value with each event, job or other work item, and restores it while their code runs. Default: that code
    * sees none of the caller's AsyncLocalStorage values.
+   *
+   * `capture` returns plain JSON of at most 4,096 bytes, or undefined. `restore` runs around each attempt,
+   * before its transaction begins, and around the code of a saga. It must call `run` and return the result,
+   * and is not called if nothing was captured. If it throws, the attempt is retried, or the saga becomes
+   * stuck if its code has not begun. A batch contains only events with the same value.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the application chooses the type
   readonly context?: ContextCarrier<any> | undefined
@@ -164,6 +169,9 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * If ticks pass during a long run, a pause or an outage, only the latest of them runs afterwards. If you
    * add or change an expression, ticks from before that deploy do not run.
    *
+   * During a deploy that changes the expression, the new one applies as long as any new process is running.
+   * After a rollback, the old one applies again.
+   *
    * @throws CONFIG_INVALID if the expression, the time zone or an option is invalid
    * @example
    * ```ts
@@ -178,6 +186,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * After a serialization failure or a deadlock, `work` runs again. So do not send mails or call other
    * services in it. Start a job with `tx` instead. If all attempts together exceed `timeoutMs` (default
    * 30,000), the transaction rolls back, and further statements on `tx` fail.
+   *
+   * A write through the client that you passed to `holdfast` throws CONFIG_INVALID while `work` runs, unless
+   * the transaction is `readOnly`. Holdfast does not see writes in SQL functions, custom adapters,
+   * postgres.js's `sql.file`, or on a connection that you took earlier. On SQLite, a statement that you
+   * prepared before `holdfast(db)` fails with SQLITE_BUSY instead.
+   *
+   * After the transaction, `tx` rejects every statement. With `pg` and TypeORM, the original object that your
+   * `transaction` option passes on does not have that guard. If the timeout ends while COMMIT is in flight,
+   * the outcome is unknown unless the reply arrives within two seconds.
    *
    * @throws TRANSACTION_ABORTED if `work` has caught an SQL error and continued. PostgreSQL cannot commit
    * after such an error, so nothing is written.
@@ -202,6 +219,15 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    *
    * Every call, including the first, returns the result in its stored form: see `Stored`. After 7 days, or
    * after the option `once.retentionMs`, workers delete the key, and a repeated request runs again.
+   *
+   * Inputs are compared by content, without the private fields of a class. If Holdfast cannot read an
+   * object's data, as with FormData or a promise, or cannot store the result, the call throws
+   * PAYLOAD_INVALID.
+   *
+   * In a job or a step, give each call its own `scope`. If one attempt repeats a scope and key, or a
+   * compensation uses its step's key, the call throws CONFIG_INVALID, because it would skip its writes. A
+   * loop may repeat a key that it takes from an item, if it passes the item as `input`. Keys of jobs and
+   * steps are kept for longer, so that they still exist when an operator retries the work.
    *
    * @throws DATA_ERASED if an operator has erased the stored result. `work` has not run again.
    * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.

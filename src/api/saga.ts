@@ -34,7 +34,7 @@ export interface SagaOptions<
   /**
    * Workers delete a saga this long after it has ended. A start with its id then creates a new saga. Pass
    * `false` to keep the sagas forever. Each start stores the value, so a change affects only new sagas.
-   * Default: 30 days.
+   * A child is kept at least as long as its parent. Default: 30 days.
    */
   readonly retentionMs?: number | false
   /**
@@ -142,7 +142,8 @@ export interface SagaDefinition<
    *
    * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is rejected, because the start would survive a
-   * rollback. If you pass `hf` inside a job or a step, a retry does not repeat a start that has the same input.
+   * rollback. If you pass `hf` inside a job or a step, a retry does not repeat the start, unless its input
+   * differs or the kind has `debounce`.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
    * `isNew: false`. This is true even if the saga has failed. With `debounce`, you cannot pass an `id` or a

@@ -7,18 +7,13 @@ const CHECKOUT_PACKAGES = ['kysely', 'better-sqlite3', 'pg', 'zod']
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
   { page: 'recipes', packages: ['libsql', 'zod'] },
-  { page: 'row-locks', packages: ['pg', 'zod'] },
-  { page: 'versioned-updates', packages: ['libsql', 'zod'] },
+  { page: 'row-locks', packages: ['pg', 'libsql', 'zod'] },
   { page: 'once', section: 'reference', packages: ['libsql'] },
   { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'retries', packages: ['libsql'] },
   { page: 'start-from-sql', packages: ['pg'] },
-  { page: 'jobs', section: 'reference', packages: ['libsql'] },
   { page: 'sagas', packages: ['libsql'] },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite
-  { page: 'sagas', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'operate-sagas', packages: ['libsql'] },
   { page: 'locks', packages: ['libsql'] },
   { page: 'ids', packages: ['libsql'], env: { ID_KEY: '0x5bd1e9955bd1e995' } },
   {

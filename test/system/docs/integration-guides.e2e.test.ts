@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { freePorts } from '#support/ports'
-import { ownNats, ownRabbitmq, redisServer, zookeeperServer } from '#support/servers'
+import { ownNats, ownRabbitmq } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
 
 it.each([
@@ -52,28 +52,18 @@ it('run-in-production prints the output that it shows', async () => {
   })
 })
 
-it('lock-engines prints the output that it shows', async ({ skip }) => {
-  const [redis, zookeeper] = await Promise.all([redisServer(), zookeeperServer()])
-  if ('missing' in redis) return skip(redis.missing)
-  if ('missing' in zookeeper) return skip(zookeeper.missing)
-  await followGuide({
-    page: 'lock-engines',
-    packages: ['ioredis', 'node-zookeeper-client'],
-    env: { REDIS_URL: redis.url, ZOOKEEPER_SERVERS: zookeeper.url },
-  })
-})
-
 // These guides use the topic `orders` without a prefix, so they do not share a server with other tests.
 it.for([
-  { page: 'nats', start: ownNats, drivers: ['@nats-io/transport-node', '@nats-io/jetstream'] },
-  { page: 'rabbitmq', start: ownRabbitmq, drivers: ['rabbitmq-client'] },
-])('$page prints the output that it shows', async ({ page, start, drivers }, { skip }) => {
+  { tab: 'NATS', start: ownNats, drivers: ['@nats-io/transport-node', '@nats-io/jetstream'] },
+  { tab: 'RabbitMQ', start: ownRabbitmq, drivers: ['rabbitmq-client'] },
+])('brokers prints the output that it shows for $tab', async ({ tab, start, drivers }, { skip }) => {
   const server = await start()
-  if (server === undefined) return skip(`${page} is not installed`)
+  if (server === undefined) return skip(`${tab} is not installed`)
   onTestFinished(() => server.kill())
   await followGuide({
-    page: `brokers/${page}`,
+    page: 'brokers',
+    tab,
     packages: ['libsql', 'zod', ...drivers],
-    env: { [`${page.toUpperCase()}_URL`]: server.url },
+    env: { [`${tab.toUpperCase()}_URL`]: server.url },
   })
 })
