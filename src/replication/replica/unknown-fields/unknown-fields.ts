@@ -135,16 +135,13 @@ async function withoutUnknown(collection: Collection, stored: unknown): Promise<
   try {
     const output = await parse()
     if (missingIn(output, stored).length === 0) return stored
-    // `encodeValue` strips fields only if doing so leaves the schema's output unchanged. A generated default,
-    // such as a random id, would make every output differ, so fill in such defaults first.
-    const isStable = isDeepStrictEqual(output, await parse())
-    const input = isStable
-      ? stored
-      : fillMissing(stored, output, ({ value }) => value, {
-          ordered: await findOrderedLists(schema, stored),
-          otherwise: 'likely',
-        })
-    return await encodeValue(collection, input, Number.POSITIVE_INFINITY)
+    const encode = (input: unknown) => encodeValue(collection, input, Number.POSITIVE_INFINITY)
+    const known = await encode(stored)
+    if (missingIn(known, stored).length > 0 || isDeepStrictEqual(output, await parse())) return known
+    // `encodeValue` may have compared the schema's outputs to find what it strips. A generated default, such as
+    // a random id, makes every output differ, so fill in such defaults first.
+    const ordered = await findOrderedLists(schema, stored)
+    return await encode(fillMissing(stored, output, ({ value }) => value, { ordered, otherwise: 'likely' }))
   } catch {
     return stored // `put` may replace a value that this member cannot read
   }
