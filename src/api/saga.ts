@@ -19,7 +19,8 @@ export interface SagaOptions<
   /**
    * Undoes what the transaction that started the saga has written, such as a reserved seat. If the saga ends as
    * `failed` or `cancelled`, even before its first step, this transaction commits once, after all other compensations.
-   * It is retried like them, and does not run if an operator abandons the saga.
+   * It is retried like them, and does not run if an operator abandons the saga. It cannot be combined with
+   * `debounce`. If a start's handle has `isNew: false`, no saga undoes that transaction.
    *
    * A saga that was started with it waits for a worker that has it, so replace it with `false` to remove it.
    * Default: none.

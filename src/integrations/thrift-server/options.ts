@@ -46,7 +46,7 @@ const Options = v.object({
   work: v.optional(valueThat<readonly WorkDefinition[]>('an array', Array.isArray), []),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
-  /** The id generator. The default uses the database's counter, instance 0 and publicly known permutation keys. */
+  /** The id generator. The default uses the database's counter, instance 0 and the counter's stored key. */
   ids: v.optional(objectWith<IdGenerator>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. Default 2,000,000. */
   maxPayloadBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
