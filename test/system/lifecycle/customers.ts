@@ -25,6 +25,7 @@ async function watchProgress({ ledger, shop }: Production, record: OrderRecord):
   if (record.acceptedAtMs === undefined) return
   const { id, saga, program } = record.order
   const isComplete = record.seen.state === 'completed'
+  const { recorded } = ledger.sagaActions
   const value = await shop.sagas[saga]
     .get(id)
     .progress()
@@ -32,7 +33,8 @@ async function watchProgress({ ledger, shop }: Production, record: OrderRecord):
       (reported) => (reported ?? -1) as number,
       (error) => (['WORK_NOT_FOUND', 'DATA_ERASED'].includes(error.code) ? undefined : Promise.reject(error)),
     )
-  if (value === undefined) return
+  // A value that was read during an operator's action may be from before it or after it.
+  if (value === undefined || ledger.sagaActions.begun !== recorded) return
   const restarts = record.actions.filter(({ action }) => ['work.retry', 'work.skip'].includes(action)).length
   const before = record.progress?.restarts === restarts ? record.progress.value : -1
   const least = isComplete ? program.nodes.length : before

@@ -94,6 +94,8 @@ export class Ledger {
   readonly crashes: number[] = []
   readonly events: { atMs: number; text: string }[] = []
   readonly violations: Violation[] = []
+  /** Counts the operator's actions on sagas. One that has begun may have committed before its order records it. */
+  readonly sagaActions = { begun: 0, recorded: 0 }
   readonly situations = new Set<Situation>()
 
   constructor(now: () => number) {

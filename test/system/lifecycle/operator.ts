@@ -108,7 +108,13 @@ export async function act({ admin, ledger }: Production, request: ActionRequest)
 
 export async function actOnSagas(production: Production, request: ActionRequest): Promise<OrderRecord[]> {
   const atMs = production.ledger.now()
-  const records = (await act(production, request)).flatMap((id) => production.ledger.orderOf(id) ?? [])
+  production.ledger.sagaActions.begun += 1
+  const ids = await act(production, request).catch((error: unknown) => {
+    production.ledger.sagaActions.recorded += 1
+    throw error
+  })
+  production.ledger.sagaActions.recorded += 1
+  const records = ids.flatMap((id) => production.ledger.orderOf(id) ?? [])
   for (const record of records) {
     const { action, from: step } = request as { action: string; from?: string }
     record.actions.push({ action, atMs, ...(step && { step }) })
