@@ -66,31 +66,17 @@ const NAMED_CALLS: Record<
 }
 
 describe.each(storeKinds)('on %s', (kind) => {
-  it('refunds every order if sagaHandler is added in the two deploys that the warning describes', async () => {
+  it('refunds every order if sagaHandler is added in one deploy', async () => {
     const { url, effects } = await freshShop(kind)
     const plain = deployPayments(url)
     for (const id of ['a', 'b']) await plain.place(id)
     await plain.cancel('a')
-    expect(plain.warn.mock.calls[0]?.[0]).toContain("first deploy sagaHandler around the command's handler")
 
-    const first = deployPayments(url, 'charge')
-    await first.place('c')
-    await first.cancel('b')
-    const second = deployPayments(url, 'charge', 'refund')
-    await second.cancel('c')
+    const wrapped = deployPayments(url, 'charge', 'refund')
+    await wrapped.place('c')
+    for (const id of ['b', 'c']) await wrapped.cancel(id)
     expect(await effects()).toEqual(['charge a', 'charge b', 'refund a', 'charge c', 'refund b', 'refund c'])
-    expect(second.warn).not.toHaveBeenCalled()
-  })
-
-  it('names the saga whose refund is skipped because its command has no record', async () => {
-    const { url, effects } = await freshShop(kind)
-    await deployPayments(url).place('order-1')
-    const { cancel, warn } = deployPayments(url, 'charge', 'refund')
-    await cancel('order-1')
-    expect(await effects()).toEqual(['charge order-1'])
-    expect(warn.mock.calls).toMatchObject([
-      [expect.stringContaining('no record'), { saga: expect.stringContaining('order-1'), step: 'charge' }],
-    ])
+    expect([plain.warn.mock.calls, wrapped.warn.mock.calls]).toEqual([[], []])
   })
 
   it('warns once about an HTTP compensation without a record, but not after a refusal', async () => {

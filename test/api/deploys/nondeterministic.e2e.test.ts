@@ -123,8 +123,8 @@ describe.each(storeKinds)('a saga that is not deterministic on %s', (kind) => {
   })
 
   it.each([
-    { way: 'abandoned', commands: [['abandon']] },
-    { way: 'abandoned after a cancellation', commands: [['cancel'], ['abandon']] },
+    { way: 'abandoned', commands: [['abandon', '--accept-risk']] },
+    { way: 'abandoned after a cancellation', commands: [['cancel'], ['abandon', '--accept-risk']] },
     {
       way: 'rerun after a cancellation',
       commands: [

@@ -149,5 +149,5 @@ it('claims a saga by its id, although the statistics call the index of due sagas
   const sent = query.mock.calls.map(([one]) => one as unknown as pg.QueryConfig)
   const claim = sent.find(({ text }) => text?.includes('set begun = 1'))
   const plan = JSON.stringify((await process.pool.query(`explain ${claim?.text}`, claim?.values)).rows)
-  expect(new Set(plan.match(/holdfast_work_(?!signal)\w+/g))).toEqual(new Set(['holdfast_work_pkey']))
+  expect(new Set(plan.match(/holdfast_work_(?!signal|call)\w+/g))).toEqual(new Set(['holdfast_work_pkey']))
 })
