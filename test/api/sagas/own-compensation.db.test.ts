@@ -160,12 +160,9 @@ describe.each(inThisRun(storeKinds))("a saga's compensate on %s", (kind) => {
     expect([await saga.state(), await effects()]).toEqual(['failed', expected])
   })
 
-  it('does not merge a later start into a debounced saga that was cancelled', async () => {
-    const { hf, effects } = await openShop()
-    const checkout = hf.saga('checkout', awaitPayment, { compensate, debounce: { periodMs: 60_000 } })
-    await (await checkout.start(hf, 'a')).cancel()
-    const second = await checkout.start(hf, 'b')
-    await advance(hf.worker([checkout]), 60_000)
-    expect([await second.state(), await effects()]).toEqual(['waiting', ['release a']])
+  it('cannot be combined with debounce, which would drop a start without undoing it', async () => {
+    const { hf } = await openShop()
+    const define = () => hf.saga('checkout', awaitPayment, { compensate, debounce: { periodMs: 60_000 } })
+    expect(define).toThrow('debounce and compensate cannot be used together')
   })
 })
