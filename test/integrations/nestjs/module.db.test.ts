@@ -93,7 +93,8 @@ it('runs no pending work in a script, says how to start the worker, and starts i
   const { app, pending, warnings } = await openScript()
   const remedy = expect.stringContaining('enableShutdownHooks')
   await expect(pending.result()).rejects.toMatchObject({ code: 'CONFIG_INVALID', message: remedy })
-  expect([await pending.state(), warnings]).toEqual(['queued', [remedy]])
+  await expect.poll(() => warnings).toEqual([remedy]) // it has its own timer, which may fire after the rejection
+  expect(await pending.state()).toBe('queued')
   app.enableShutdownHooks(['SIGUSR2'])
   expect(await pending.result()).toBe('here')
 })
