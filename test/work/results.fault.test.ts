@@ -20,7 +20,7 @@ async function waitBehindProxy() {
   const proxy = await tcpProxy({
     target: { host: url.hostname, port: Number(url.port) },
     onChunk(chunk) {
-      if (!link.isBroken || !chunk.includes('select id, name, incarnation, state')) return undefined
+      if (!link.isBroken || !chunk.includes('id, name, incarnation, state, output')) return undefined
       link.failedPolls += 1
       return 'cut'
     },
