@@ -15,9 +15,11 @@ import { columns, rowsOf } from '../rows/columns.ts'
 import { REFUSED_CALL } from '../rows/conditions.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { type CallRow, ON_FAILURE_PATH, STAGE } from '../rows/rows.ts'
-import { type CallAuthor, CallRefused } from './journal-statements.ts'
+import { type CallAuthor, IS_SAME_CLAIM } from './claim-guard.ts'
 import { hasPremise, PREMISE, type Premise, premiseValues } from './premises.ts'
+import { CallRefused } from './write-call.ts'
 
+const CLAIM = columns('incarnation epoch holder claimed_at_ms')
 const SEEN = columns('position settled_at_ms')
 const FIXED_VALUES = sql.raw(`${STAGE.settled}, 'job-transaction', 'done', 0, 0, 0`)
 
@@ -93,12 +95,9 @@ function selectJob(store: Store, author: CallAuthor, { position }: CallRow): Sql
   const leaseEpoch = sql`(select l.epoch from ${leaseOf(store, guard.owner)})`
   return sql`
     select s.incarnation
-    from ${store.table('work')} as s
+    from ${store.table('work')} as s, ${rowsOf(store.dialect, 'g', CLAIM, [[incarnation, guard.epoch, guard.owner, claimedAtMs]])}
     where s.id = ${id}
-      and s.incarnation = ${incarnation}
-      and s.epoch = ${guard.epoch}
-      and s.holder = ${guard.owner}
-      and s.claimed_at_ms = ${claimedAtMs}
+      and ${IS_SAME_CLAIM.g}
       and ${isOpen}
       and ${leaseEpoch} = ${guard.leaseEpoch}
       ${hasPremises(store, premises)}

@@ -1,59 +1,33 @@
 /** The writes of a runner. They take effect only while it holds its lease and the item. */
 
-import { isHoldfastError } from '../../core/errors/errors.ts'
 import { byIndex } from '../../store/sql/planner.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { shortenIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { CALL, callValues, insertCallsFrom, upsertCallsFrom } from '../rows/call-statements.ts'
 import { type Column, columns, columnsOf, rowsOf } from '../rows/columns.ts'
-import { REFUSED_CALL } from '../rows/conditions.ts'
-import { type Holder, leaseOf } from '../rows/holders.ts'
+import { leaseOf } from '../rows/holders.ts'
 import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
-import { CANCEL } from '../rows/signals.ts'
 import { insertStartsFrom, START, startValues } from '../rows/start-statements.ts'
 import { WORK_WAITS } from '../rows/states.ts'
-import { hasPremise, hasServerRun, isCallVersion, PREMISE, type Premise, premiseValues } from './premises.ts'
-
-/**
- * Identifies the claim under which a runner writes. Each write checks three things, and the model in the
- * tests shows why:
- * - the lease, so that nothing commits after the runner was declared dead;
- * - the item's epoch, so that a delayed duplicate of a write has no effect after the same runner has claimed
- *   the item again;
- * - the holder, because a store that has lost a claim can give the same epoch to another runner.
- */
-export interface Guard extends Holder {
-  /** The epoch of the item. */
-  readonly epoch: bigint
-}
+import {
+  type CallAuthor,
+  type Form,
+  type Guard,
+  IS_SAME_CLAIM,
+  isNotCancelled,
+  selectAhead,
+} from './claim-guard.ts'
+import { hasServerRun, isCallVersion } from './premises.ts'
 
 /** The writes of one item within a batch. */
-export interface WorkWrites {
-  readonly guard: Guard
-  readonly id: string
+export interface WorkWrites extends CallAuthor {
   readonly name: string
-  readonly incarnation: number
-  /**
-   * The time of the claim. If a store has lost a claim, the same runner can get the same epoch again. Only this time
-   * then tells a late write of the former run apart from the writes of the new run. Null if the item is not held.
-   */
-  readonly claimedAtMs: number | null
-  readonly premises: readonly Premise[]
-  /**
-   * True if the writes take the item to its point of no return, such as its pivot or its completion. Such
-   * writes are rejected if someone has requested the item's cancellation. See `cancelIfPossible`.
-   */
-  readonly isDecisive?: boolean
   readonly start: NewItem | undefined
   readonly calls: readonly CallRow[]
   /** The positions of the calls that are not expected to have a row yet. */
   readonly newCalls: ReadonlySet<string>
   readonly change: WorkChange | undefined
 }
-
-/** What a statement must check before it writes a call's row. */
-export type CallAuthor = Pick<WorkWrites, 'guard' | 'id' | 'incarnation' | 'claimedAtMs' | 'premises'>
 
 export interface BatchResult {
   /** True if the lease was still valid. The batch skips all writes under a lost lease. */
@@ -101,7 +75,6 @@ const CHANGE_COLUMNS = columnsOf(CHANGE)
 const STARTS = columns('starts')
 const COMPLETION = columns('id incarnation epoch claimed_at_ms ended_at_ms output position stage')
 const COMPLETION_COLUMNS = columnsOf(COMPLETION)
-const ITEM_AND_PREMISE = [...columns('id incarnation epoch holder claimed_at_ms is_decisive'), ...PREMISE]
 
 function changeValues({ id, incarnation, name, guard, change }: WorkWrites): SqlValue[] {
   const { phase, held, dueAtMs, endedAtMs, output, reason, cause, parked } = change as WorkChange
@@ -126,8 +99,6 @@ function changeValues({ id, incarnation, name, guard, change }: WorkWrites): Sql
     0,
   ]
 }
-
-// --- the batch ---------------------------------------------------------------------------------------------
 
 /**
  * Writes everything in one statement, which is also one commit and one round trip.
@@ -180,9 +151,6 @@ function batchStatement(store: Store, batch: readonly WorkWrites[], mode: BatchM
       ${listOf('started', starts.length > 0)},
       ${listOf('ahead', ahead !== undefined)}`
 }
-
-/** How a statement passes its rows. Plain parameters are faster, but they fit only one row per part. */
-type Form = 'plain' | 'arrays'
 
 function formOf(batch: readonly WorkWrites[]): Form {
   const fits = (written: WorkWrites): boolean =>
@@ -275,11 +243,11 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
     select s.held_epoch is null
     from ${item} as s
     where s.id = g.id
-      and ${IS_SAME_CLAIM}
+      and ${IS_SAME_CLAIM.g}
   )`
   return sql`
     completions as materialized (
-      select ${COMPLETION_COLUMNS}, g.guard
+      select ${COMPLETION_COLUMNS}, g.guard as holder
       from ${rows}${HELD}
     ),
     completed as (
@@ -296,7 +264,7 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
         mismatched_by = null
       from completions as g
       where s.id = any(array(select id from completions))
-        and ${IS_SAME_CLAIM}
+        and ${IS_SAME_CLAIM.g}
         and s.held_epoch is not null
         and ${isNotCancelled(store)}
         and (g.position is null or ${hasEarlierWrite})
@@ -308,62 +276,6 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
       where incarnation <> all (array(select incarnation from completed))
         and ${wasWrittenBefore} is not true
     )`
-}
-
-const IS_SAME_CLAIM = sql.raw(
-  's.incarnation = g.incarnation and s.epoch = g.epoch and s.holder = g.guard and s.claimed_at_ms = g.claimed_at_ms',
-)
-
-/**
- * Builds a query for the items whose writes must be skipped: they were claimed again, the store has lost
- * one of their premises, or a cancellation forbids their writes. A cancellation is ignored if the item is no
- * longer held, because an earlier copy of the batch has then ended it.
- *
- * Each entry of `premises` costs two primary key lookups. Returns undefined if there is nothing to check.
- */
-function selectAhead(
-  store: Store,
-  batch: readonly (CallAuthor & Pick<WorkWrites, 'isDecisive'>)[],
-  form: Form,
-  further = NOTHING,
-): Sql | undefined {
-  const { dialect, table } = store
-  const rows = batch.flatMap(({ guard, id, incarnation, claimedAtMs, premises, isDecisive = false }) => {
-    const item = [id, incarnation, guard.epoch, guard.owner, claimedAtMs, Number(isDecisive)]
-    return premises.map((premise) => [...item, ...premiseValues(premise)])
-  })
-  if (rows.length === 0) return undefined
-  const mayWrite = sql`(
-    select
-      s.incarnation = p.incarnation
-        and s.epoch = p.epoch
-        and s.holder = p.holder
-        and s.claimed_at_ms = p.claimed_at_ms
-        ${further}
-        and ${hasPremise(store)}
-        and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
-    from ${table('work')} as s
-    where s.id = p.id
-    ${dialect.forKeyShare}
-  )`
-  return sql`
-    select p.incarnation
-    from ${form === 'arrays' ? dialect.rowsAs('p', ITEM_AND_PREMISE, rows) : rowsOf(dialect, 'p', ITEM_AND_PREMISE, rows)}
-    where ${mayWrite} is not true`
-}
-
-/**
- * Returns the condition that nobody has asked the held item `s` to cancel. A cancellation inserts a signal,
- * and may also set `events`. See `cancelIfPossible`.
- */
-function isNotCancelled({ table }: Store): Sql {
-  const cancellation = sql`
-    select 1
-    from ${table('work_signal')} as e
-    where e.incarnation = s.incarnation
-      and e.name = ${CANCEL}
-    limit 1`
-  return sql`(s.events = 0 and (${cancellation}) is null)`
 }
 
 async function readIncarnations(tx: Transaction, statement: Sql | undefined): Promise<Set<number>> {
@@ -526,67 +438,4 @@ export async function writeBatch(
   const changes = existing.filter(({ change }) => change !== undefined)
   if (changes.length > 0) await tx.execute(upsertChanges(store, changes, 'arrays', NOTHING))
   return { holds, started, ahead, claimed: [], serverRun: undefined }
-}
-
-// --- one call ----------------------------------------------------------------------------------------------
-
-export class CallRefused extends Error {}
-
-/**
- * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage.
- * Returns `stale` if the item was claimed again, or if the store has lost an earlier write of
- * the item.
- * @throws any other error
- */
-export function refusalOf(error: unknown): 'conflict' | 'stale' {
-  const code =
-    error instanceof CallRefused
-      ? error.message
-      : isHoldfastError(error, 'STATEMENT_FAILED') && error.details.sqlState
-  if (code === REFUSED_CALL.stale) return 'stale'
-  if (code === REFUSED_CALL.conflict) return 'conflict'
-  throw error
-}
-
-/**
- * Writes the row of one call. On PostgreSQL, the statement is sent together with COMMIT. If the transaction
- * fails, pass its error to `refusalOf`.
- */
-export async function writeCall(tx: Transaction, author: CallAuthor, row: CallRow): Promise<void> {
-  const { store } = tx
-  const { dialect } = store
-  const { guard, incarnation } = author
-  const rows = rowsOf(dialect, 'g', CALL, [callValues(incarnation, row)])
-  // The stage must advance. Otherwise a duplicate attempt with a higher `deliveryOrder` would pass the
-  // upsert's own check, and commit a second time.
-  const insert = (join: Sql): Sql =>
-    sql`
-      ${upsertCallsFrom(store, sql`${rows}${join} where 1 = 1`)} and current.stage < excluded.stage
-      returning position`
-  const ahead = selectAhead(
-    store,
-    [author],
-    'plain',
-    sql` and s.held_epoch is not null and s.ended_at_ms is null`,
-  )
-  const isCurrent = ahead === undefined ? NOTHING : sql` and not exists (${ahead})`
-  const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.leaseEpoch}${isCurrent}`
-  if (!dialect.writableCte) {
-    if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
-    if ((await tx.query(insert(NOTHING))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
-    return
-  }
-  // `held` has a row if this runner may still write, and `written` has one unless another attempt was first.
-  // `work_assert` raises an error if either is empty, which stops the COMMIT.
-  const written = insert(sql.raw(' cross join held'))
-  const write = sql`
-    with held as (${held}${dialect.forKeyShare}),
-    written as (${written})
-    select
-      ${store.table('work_assert')}(
-        (select count(*) from held),
-        (select count(*) from written)
-      ) as is_written,
-      ${shortenIdleLimit(store)}`
-  tx.beforeCommit(async () => write, undefined)
 }

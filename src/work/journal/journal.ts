@@ -29,12 +29,12 @@ import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import { isSealedError } from '../../store/sql/sealed.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { CallRow, NewItem, WorkChange } from '../rows/rows.ts'
+import type { Guard } from './claim-guard.ts'
 import {
   type BatchMode,
   type BatchResult,
   type CarriedClaim,
   commitBatch,
-  type Guard,
   isOnlyCompletion,
   SHARED_BATCH,
   type WorkWrites,

@@ -8,7 +8,7 @@
  * single premise.
  *
  * A later run can repeat a lost call, which gives it the same row. Premises therefore only hold within one claim, and
- * each write also checks the claim's time. See `WorkWrites`.
+ * each write also checks the claim's time. See `CallAuthor`.
  */
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'

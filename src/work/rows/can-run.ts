@@ -11,7 +11,7 @@
  * claim/scheduler.ts checks both.
  *
  * Two places do not use this definition: the poll (claim/poll.ts), which only counts due items, and a start that
- * runs without a claim (`WorkRunner.room`). A new condition must consider both.
+ * runs without a claim (`LocalStarts.room`). A new condition must consider both.
  */
 
 import { isPaused } from '../../primitives/lease/pause.ts'

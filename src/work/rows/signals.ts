@@ -256,7 +256,7 @@ interface Cancelling {
  * is sent a cancellation signal.
  *
  * The write that takes an item to its point of no return checks for cancellations (see
- * `WorkWrites.isDecisive`). If that write and a cancellation overlap, each could miss the other. The
+ * `CallAuthor.isDecisive`). If that write and a cancellation overlap, each could miss the other. The
  * cancellation prevents that by locking and changing the item's row. The lock waits for a write in flight,
  * and a later write sees the changed row, whatever its snapshot.
  *

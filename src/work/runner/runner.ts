@@ -1,6 +1,4 @@
-import { asBackgroundWork, asOwnWork } from '../../core/diagnostics/channels.ts'
 import { isPermanent } from '../../core/errors/errors.ts'
-import { orAbort } from '../../core/time/abort.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Activity, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
@@ -14,31 +12,27 @@ import type { Store } from '../../store/store.ts'
 import { untilEnded } from '../attempts/late-attempts.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
 import type { ClaimedItem } from '../claim/claim.ts'
-import { release } from '../claim/release.ts'
 import { sharesOf } from '../claim/slot-shares.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
-import { isFreshJob, runFirstAttempt } from '../job/first-attempt.ts'
-import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
-import type { Guard } from '../journal/journal-statements.ts'
+import type { Guard } from '../journal/claim-guard.ts'
+import { Journal, type JournalStats } from '../journal/journal.ts'
 import { Barriers } from '../replay/barriers.ts'
-import { BranchPosition } from '../replay/branch-position.ts'
 import type { RunEnvironment } from '../replay/run-environment.ts'
 import { WorkRun } from '../replay/work-run.ts'
-import { readRefusedStart } from '../rows/refused-start.ts'
-import { isReady, type NewItem, TICK_PRIORITY, type WorkEnd, type WorkRow } from '../rows/rows.ts'
+import { TICK_PRIORITY, type WorkEnd, type WorkRow } from '../rows/rows.ts'
 import { receiveWakeUps, wakeRunner } from '../rows/wake-runners.ts'
 import { DeclaredSchedules } from '../schedules/declared-schedules.ts'
 import { startDueRuns } from '../schedules/due-schedules.ts'
-import { addRunner, type LocalRunner } from '../start/local-runners.ts'
+import { addRunner } from '../start/local-runners.ts'
 import { announceResult } from '../start/results.ts'
 import { startRequested } from '../start/start-requests.ts'
 import { BesidePoll } from './beside-poll.ts'
-import { checkInput, needsInputCheck } from './check-input.ts'
-import { executeCode } from './execute-code.ts'
+import { execute } from './execute-code.ts'
 import { WorkLoader } from './loader.ts'
-import { runRefusedStart } from './requests.ts'
+import { LocalStarts } from './local-starts.ts'
 import { RunnerLease } from './runner-lease.ts'
 import type { ResolvedRunner } from './runner-options.ts'
+import { Shutdown } from './shutdown.ts'
 import { SlowStart } from './slow-start.ts'
 import { WorkInMemory } from './work-in-memory.ts'
 
@@ -61,11 +55,6 @@ const BUSY_DELAY_MS = { each: 10, max: 50 }
  * A poll or a claim that takes this long is reported as a failure, so that the worker does not look healthy.
  */
 const SLOW_POLL_MS = 3_000
-/**
- * How long a stopping runner tries to release the items that it has interrupted. If it fails, the next runner
- * counts the interruption as a crash.
- */
-const HAND_BACK_MS = 2_000
 
 /**
  * Runs work items from `start` until `stop`. Any number of processes can run items; each claims any due item
@@ -75,7 +64,7 @@ const HAND_BACK_MS = 2_000
  * rejected. After a crash, other runners resume its items within `ttlMs` + 1 s + `pollIntervalMs`.
  * `stop` waits up to `drainTimeoutMs` for each item to finish its current step.
  */
-export class WorkRunner extends BackgroundPart implements LocalRunner {
+export class WorkRunner extends BackgroundPart {
   readonly #store: Store
   readonly #options: ResolvedRunner
   readonly #known: ReadonlyMap<string, ResolvedDefinition>
@@ -88,11 +77,6 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   #willClaim = false
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working: { readonly lease: RunnerLease; readonly life: Life; readonly loader: WorkLoader } | undefined
-  /**
-   * Set if a stop has interrupted items. Resolves when they are released. The runner keeps its lease until
-   * then.
-   */
-  #handedBack: Promise<void> | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
     const { log } = options
@@ -141,127 +125,19 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     return this.#working === undefined || this.#working.life.stopping.aborted
   }
 
-  // --- the lease -------------------------------------------------------------------------------------------
-
-  async #drain(): Promise<void> {
-    await this.#park()
-    await this.#journal.drained()
-    await this.#handedBack
-  }
-
-  /**
-   * Parks all items, and resolves when they have left memory. Waits for any claim in flight first, so that
-   * its items are parked too. If they stayed marked as held, the next runner would assume that they had
-   * crashed.
-   */
-  async #park(): Promise<void> {
-    await this.#working?.loader.loaded
-    const runs = this.#runs.all()
-    for (const run of runs) run.activity.yield()
-    await this.#runs.left(runs)
-  }
-
-  // --- LocalRunner -----------------------------------------------------------------------------------------
-
-  room(name: string): Guard | undefined {
-    const { loader } = this.#working ?? {}
-    const runs = this.#runs
-    // An item that is started in this process can run at once, without a claim. That is not allowed if it
-    // would overtake due items. And if there are other runners, it is allowed only while this one is idle, so
-    // that a burst of starts is spread over all runners.
-    const overtakes =
-      runs.isBehind && loader?.seen?.due.some((kind) => !this.#known.get(kind.name)?.isLimited)
-    const isNext = !overtakes && (this.#isAlone || runs.shares.active === 0)
-    const hasRoom = runs.roomFor(name) > 0 && runs.slowStart.room > runs.shares.claimed
-    return loader?.isReady && isNext && hasRoom ? this.holds(name) : undefined
-  }
-
   get #isAlone(): boolean {
     return this.#working?.loader.seen?.peers === 0
-  }
-
-  holds(name: string): Guard | undefined {
-    const holder = this.#working?.lease.holder
-    return holder && this.#isOpen(name) ? { ...holder, epoch: 1n } : undefined
   }
 
   #isOpen(name: string): boolean {
     return !this.#isStopping && this.#known.has(name) && !this.#working?.loader.seen?.paused.includes(name)
   }
 
-  async startWork(item: NewItem, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'> {
-    const other = this.#runs.get(item.id)
-    if (other !== undefined) {
-      // An item with this id is in memory, but its row might not be in the store. Return `rejected`, so that
-      // the caller checks the store in a transaction.
-      await other.writer.durable()?.catch(() => {})
-      return 'rejected'
-    }
-    try {
-      if (!isReady(item) || this.room(item.name) === undefined) await this.#insert(item, guard)
-      else if (!(await this.#startHeld(item, guard))) return 'rejected'
-      return 'started'
-    } catch (error) {
-      if (error instanceof AlreadyStarted) return 'exists'
-      if (error instanceof WriteOutcomeUnknown) return 'unknown'
-      if ((error as { code?: string }).code === 'STALE_EPOCH') return 'rejected'
-      throw error
-    }
-  }
-
-  /** Starts an item and runs it immediately, so that its start and its first call share one commit. */
-  async #startHeld(given: NewItem, guard: Guard): Promise<boolean> {
-    const { owner, leaseEpoch, epoch } = guard
-    const item = { ...given, epoch, holder: owner, heldEpoch: leaseEpoch, startedAtMs: this.#nowMs() }
-    const run = this.#open({ row: rowOf(item), calls: [], signals: [] }, guard)
-    if (run === undefined) return false
-    const started = run.startWith(item)
-    this.#execute(run)
-    try {
-      await started
-      return true
-    } catch (error) {
-      run.lose(error)
-      throw error
-    }
-  }
-
-  /** Inserts an item with the journal's next commit, and leaves it to be claimed. */
-  async #insert(item: NewItem, guard: Guard): Promise<void> {
-    const { id, name, incarnation } = item
-    const writes = this.#journal.writer({ guard, id, name, incarnation, claimedAtMs: null }).pending()
-    writes.start = item
-    await writes.durable
-    this.#runs.isBehind = true
-    wakeRunner(this.#store, name)
-  }
-
-  offer(item: NewItem, guard: Guard): void {
-    const claimed = { row: rowOf(item), calls: [], signals: [] }
-    const isFull = this.room(item.name) === undefined
-    if (guard.owner !== this.#working?.lease.owner) return
-    const run = this.#open(claimed, guard)
-    if (run === undefined) this.#working.loader.polls.sweepSoon()
-    // Another item has taken the slot while the transaction was open.
-    else if (isFull) void run.park(this.#nowMs())
-    else {
-      // A sweep may have released the row since its commit. A job's first attempt writes nothing that would
-      // reveal this, so check the claim first.
-      if (run.isJob) run.verifyClaim()
-      this.#execute(run)
-    }
-  }
-
+  /** Polls without a delay. */
   wake(): void {
     this.#working?.loader.claims.noticed()
     this.#wakeup.notify()
   }
-
-  has(id: string): boolean {
-    return this.#runs.has(id)
-  }
-
-  // --- the loop --------------------------------------------------------------------------------------------
 
   async #run(life: Life): Promise<void> {
     const store = this.#store
@@ -292,11 +168,26 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     })
     this.#working = { lease, loader, life }
     this.#transactions.open(life, store, this.#known.keys())
-    const leave = addRunner(store, this)
-    stopping.addEventListener('abort', () => this.#leave(leave), { once: true })
+    const parts = { store, known: this.#known, lease, loader, journal: this.#journal, runs: this.#runs }
+    const shutdown = new Shutdown(parts)
+    const leave = addRunner(
+      store,
+      new LocalStarts({
+        ...parts,
+        isOpen: (name) => this.#isOpen(name),
+        open: (claimed, guard) => this.#open(claimed, guard),
+        wake: () => this.wake(),
+      }),
+    )
+    const beginStop = (): void => {
+      leave()
+      shutdown.begin()
+      this.#wakeup.notify()
+    }
+    stopping.addEventListener('abort', beginStop, { once: true })
     const handedBack = new AbortController()
     const interrupt = (): void => {
-      this.#handedBack = this.#interrupt(life, lease).finally(() => handedBack.abort(aborting.reason))
+      void shutdown.interrupt(life).finally(() => handedBack.abort(aborting.reason))
     }
     aborting.addEventListener('abort', interrupt, { once: true })
     let lateWake: Alarm | undefined
@@ -322,8 +213,8 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
         (inner) =>
           lease.run(inner, {
             onGained: () => this.wake(),
-            onDrain: () => this.#drain(),
-            onLost: ({ signal }) => this.#loseAll(signal.reason),
+            onDrain: () => shutdown.drain(),
+            onLost: ({ signal }) => shutdown.loseAll(signal.reason),
           }),
         (inner) => this.#poll(inner, loader, wakeUps, () => loader.isReady && schedules.isReady),
         (inner) =>
@@ -336,7 +227,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       leave()
       lateWake?.cancel()
       aborting.removeEventListener('abort', interrupt)
-      this.#loseAll(new Error('the worker has stopped'))
+      shutdown.loseAll(new Error('the worker has stopped'))
       this.#working = undefined
       this.#transactions.close()
       await wakeUps.stop()
@@ -393,7 +284,7 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
   #start(claimed: ClaimedItem, guard: Guard): WorkRun | undefined {
     const run = this.#open(claimed, guard)
     if (run === undefined) this.#runs.get(claimed.row.id)?.adoptClaim(claimed.row)
-    else this.#execute(run)
+    else execute(run)
     return run
   }
 
@@ -413,40 +304,6 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
     this.#runs.add(run)
     if (!this.#isOpen(row.name)) run.activity.yield()
     return run
-  }
-
-  #execute(run: WorkRun): void {
-    if (!needsInputCheck(run)) this.#executeChecked(run)
-    else
-      run
-        .inContext(() => checkInput(run))
-        .then(
-          () => run.over || this.#executeChecked(run),
-          (error: unknown) => run.stuck(error, undefined), // the context could not be restored
-        )
-  }
-
-  #executeChecked(run: WorkRun): void {
-    const { code } = run.env.definition
-    if (typeof code !== 'function' && isFreshJob(run) && readRefusedStart(run.row.input) === undefined)
-      void asBackgroundWork(() => runFirstAttempt(run, code, () => this.#executeCode(run)))
-    else this.#executeCode(run)
-  }
-
-  #executeCode(run: WorkRun): void {
-    const { name, input, startedAtMs } = run.row
-    const root = new BranchPosition(run, {
-      path: '',
-      signal: run.cancellation.signal,
-      forward: false,
-      lastMs: startedAtMs,
-    })
-    const definition = this.#known.get(name) as ResolvedDefinition
-    const refused = readRefusedStart(input)
-    const refuse = refused && (() => runRefusedStart(run, definition, refused))
-    const execute = () => asOwnWork(() => executeCode(root, refuse))
-    // `executeCode` never rejects, so an error means that the context could not be restored.
-    run.inContext(execute).catch((error: unknown) => run.stuck(error, undefined))
   }
 
   #environment(
@@ -541,73 +398,5 @@ export class WorkRunner extends BackgroundPart implements LocalRunner {
       this.#transactions.hasWaiters ||
       this.#runs.all().some((run) => !run.activity.idle && run.writer.isDurable)
     )
-  }
-
-  // --- shutdown --------------------------------------------------------------------------------------------
-
-  /**
-   * Begins a stop: accepts no more starts from this process, and parks each item before its next step. The
-   * lease is released once all items have left memory.
-   */
-  #leave(removeRunner: () => void): void {
-    removeRunner()
-    for (const run of this.#runs.all()) run.activity.yield()
-    this.#wakeup.notify()
-  }
-
-  /**
-   * Aborts the steps that are still running when a stop times out, and releases their items while the lease is still
-   * held.
-   */
-  async #interrupt({ aborting, log }: Life, { holder }: RunnerLease): Promise<void> {
-    const steps = new Map(
-      this.#runs.all().map(({ id, attempts }) => [id, [...attempts.open.values()].at(-1)?.call.step ?? null]),
-    )
-    this.#loseAll(aborting.reason)
-    const signal = AbortSignal.timeout(HAND_BACK_MS)
-    try {
-      if (steps.size > 0 && holder !== undefined) {
-        await orAbort(this.#journal.drained(), signal)
-        await release(this.#store, holder, [...steps.keys()], { steps, signal })
-      }
-      await orAbort(this.#park(), signal)
-    } catch (error) {
-      log.warn('could not release interrupted work; the next worker will assume a crash', { error })
-    }
-  }
-
-  #loseAll(reason: unknown): void {
-    for (const run of this.#runs.all()) run.lose(reason)
-  }
-}
-
-function rowOf(item: NewItem): WorkRow {
-  const startedAtMs = item.startedAtMs as number
-  const { id, incarnation, name, epoch, priority, totalTimeoutMs, delayMs, parentId, input } = item
-  const deadlineAtMs = totalTimeoutMs === null ? null : startedAtMs + delayMs + totalTimeoutMs
-  const fixed = {
-    crashes: 0,
-    interruptions: 0,
-    progressOrder: 0,
-    mismatchedAtMs: null,
-  } as const
-  return {
-    id,
-    incarnation,
-    name,
-    epoch,
-    priority,
-    parentId,
-    input,
-    inputCheck: item.inputCheck,
-    isJob: item.kind === 'job',
-    hasCompensation: item.hasCompensation,
-    retryId: item.retryId,
-    context: item.context,
-    trace: item.trace,
-    startedAtMs,
-    claimedAtMs: startedAtMs,
-    deadlineAtMs,
-    ...fixed,
   }
 }

@@ -11,7 +11,7 @@ import { parseJsonOr } from '../../core/validation/json.ts'
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import type { Guard } from '../journal/journal-statements.ts'
+import type { Guard } from '../journal/claim-guard.ts'
 import { deliverReply, replyKey } from './message-step.ts'
 
 const OVERDUE_MS = 1_000

@@ -1,5 +1,5 @@
 import type { Store } from '../../store/store.ts'
-import type { Guard } from '../journal/journal-statements.ts'
+import type { Guard } from '../journal/claim-guard.ts'
 import type { NewItem } from '../rows/rows.ts'
 
 /** Direct access to a runner in this process, so that items started here do not wait for a poll. */

@@ -16,7 +16,7 @@ import { guardsOf } from '../../store/transaction/guards.ts'
 import { runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { reportToAttempt, type WriteIdentity } from '../attempts/application-function.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
-import type { Guard } from '../journal/journal-statements.ts'
+import type { Guard } from '../journal/claim-guard.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { keyLimitsOf, type StoredKeyLimits } from '../rows/key-limits.ts'
 import {

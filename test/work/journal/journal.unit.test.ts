@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest'
 import { postgresDialect } from '../../../src/store/postgres/postgres-dialect.ts'
 import { type Sql, sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
+import type { Guard } from '../../../src/work/journal/claim-guard.ts'
 import { Journal, type JournalWriter } from '../../../src/work/journal/journal.ts'
-import type { Guard } from '../../../src/work/journal/journal-statements.ts'
 import type { CallRow } from '../../../src/work/rows/rows.ts'
 
 interface Sent {
