@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type pg from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { startProxy } from '../lib/proxy.ts'
-import { atMost, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, atMost, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { cpuOfServer } from '../lib/server-cpu.ts'
 import { walBytes } from '../lib/wal-bytes.ts'
@@ -37,10 +37,20 @@ const ON_POSTGRES = [
 ] as const
 const ALL = [...ON_POSTGRES, 'bullmq (redis)'] as const
 const LIMITED = ['holdfast (limit)', 'holdfast (limit per key)', 'graphile-worker (limit per key)'] as const
-const WRITERS = ['holdfast (plain write)', 'graphile-worker (marker)', 'pg-boss (transactional)'] as const
+const PLAIN = 'holdfast (plain write)'
+const WRITERS = [PLAIN, 'graphile-worker (marker)', 'graphile-worker (local queue, marker)'] as const
+const NEARBY = 'one write each, nearby'
+const FAR = 'one write each, 5 ms added'
 
 const CASES: readonly Case[] = [
-  { metric: 'one write each', systems: [...ALL, ...WRITERS], writes: true, costs: 'write', minRounds: 5 },
+  {
+    metric: NEARBY,
+    systems: [...ALL, ...WRITERS, 'pg-boss (transactional)'],
+    writes: true,
+    costs: 'write',
+    minRounds: 5,
+  },
+  { metric: FAR, systems: ['holdfast', PEER, ...WRITERS], writes: true, addedMs: 5 },
   { metric: 'backlog, 0 ms added', systems: [...ALL, ...LIMITED], costs: 'backlog' },
   { metric: 'backlog, 2 ms added', systems: ON_POSTGRES, addedMs: 2 },
   { metric: 'three kinds', systems: ALL, kinds: 3 },
@@ -69,7 +79,7 @@ const DEADLINE_MS = 120_000
  * - The same worker runs empty jobs: a backlog, jobs of three kinds, and jobs that ten clients start one by one.
  * - A fleet: N workers with one slot each get N jobs of 2 s.
  *
- * Some cases run again behind a proxy that adds 2 ms to each round trip of the workers.
+ * Some cases run again behind a proxy that adds 2 or 5 ms to each round trip of the workers.
  */
 export const bench: Bench = {
   async run(options) {
@@ -96,10 +106,14 @@ function targetsOf(samples: readonly Sample[]): BenchTarget[] {
     return [`write: commits of ${system}`, median(own.map(({ value }) => value))] as const
   }
   return [
-    atMost(...against('write: cpu', 'holdfast (plain write)', PEER), 1.05),
+    atLeast(...against(NEARBY, 'holdfast', PEER), 1.1),
+    atLeast(...against(FAR, 'holdfast', PEER), 2.2),
+    atLeast(...against(NEARBY, PLAIN, PEER), 1.5),
+    atLeast(...against(FAR, PLAIN, PEER), 3),
+    atMost(...against('write: cpu', PLAIN, PEER), 1.05),
     atMost(...against('write: cpu', 'holdfast', 'graphile-worker (marker)'), 1.5),
     atMost(...against('write: cpu', 'holdfast', 'pg-boss (transactional)'), 1),
-    atMost(...commitsOf('holdfast (plain write)'), 1.3),
+    atMost(...commitsOf(PLAIN), 1.3),
     atMost(...commitsOf('holdfast'), 1.3),
     ...CASES.filter(({ workers }) => workers).map(({ metric }) =>
       atMost(...against(metric, 'holdfast', PEER), 1.2),

@@ -19,6 +19,7 @@ const PER_KEY = { key: keyOf, concurrencyPerKey: 1 }
 const queueOf = (input: Input) => ({ queueName: keyOf(input) })
 /** With few keys, most of Graphile Worker's slots find no job, and by default then rest for two seconds. */
 const EAGER = { pollInterval: 100 }
+const LOCAL_QUEUE = { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }
 
 export const SYSTEMS = {
   holdfast: onHoldfast({}),
@@ -32,10 +33,8 @@ export const SYSTEMS = {
   'graphile-worker (limit per key)': onGraphile({}, queueOf),
   'graphile-worker (few keys)': onGraphile(EAGER, queueOf),
   'graphile-worker (few keys, marker)': onGraphile(EAGER, queueOf, withMarkedWrite),
-  'graphile-worker (local queue)': onGraphile(
-    { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
-    () => ({}),
-  ),
+  'graphile-worker (local queue)': onGraphile(LOCAL_QUEUE, () => ({})),
+  'graphile-worker (local queue, marker)': onGraphile(LOCAL_QUEUE, () => ({}), withMarkedWrite),
   'pg-boss': onBoss,
   'pg-boss (transactional)': onTransactionalBoss,
   'bullmq (postgres)': onBull('postgres'),

@@ -21,6 +21,8 @@
  *   one of its items leaves its slot, a notification names the kind, or `BACKLOG_POLL_MS` have passed. Otherwise
  *   one job that waits for its rate would add a transaction to each claim of the other kinds.
  *
+ * In a backlog of short jobs, a claim also takes *extra* jobs, for which no slot is free yet. See prefetched.ts.
+ *
  * Invariant: the planner never delays due work for longer than `BACKLOG_POLL_MS`, or than the poll interval
  * if that is shorter. In a backlog, the loader can add a short wait for running jobs (`GATHER_MAX_MS`).
  */
@@ -28,6 +30,7 @@ import type { ResolvedDefinition } from '../definition/definition.ts'
 import { hasKeyFunctions } from '../rows/key-limits.ts'
 import { FairShare } from './fair-share.ts'
 import { COUNT_MAX, type DueKind } from './poll.ts'
+import { PREFETCH_MAX, type Prefetched } from './prefetched.ts'
 import { CLAIMED_MAX, type Quota } from './quota-claim.ts'
 import { hasRate } from './rates.ts'
 import { divideSlots, SUSPECT_CRASHES } from './scheduler.ts'
@@ -42,6 +45,7 @@ interface PlannerOptions {
    */
   readonly ticking: ReadonlySet<string>
   readonly shares: SlotShares
+  readonly prefetched: Prefetched
   /**
    * Whether a claim can be a single statement (see quota-claim.ts). False on SQLite, where the scheduler
    * claims all items.
@@ -58,7 +62,10 @@ interface Situation {
   readonly room: number
 }
 
-type PlannedKind = DueKind & Quota
+interface PlannedKind extends DueKind, Quota {
+  /** True if the count includes jobs that have no slot yet. See prefetched.ts. */
+  readonly prefetches: boolean
+}
 
 export interface ClaimPlan {
   /** The kinds to claim with a single statement (see quota-claim.ts), each with its number of items. */
@@ -163,14 +170,15 @@ export class ClaimPlanner {
    */
   next({ nowMs, peers, room }: Situation): ClaimPlan | number {
     const due = this.#claimable(nowMs)
-    const wanted = due.filter((kind) => this.#isWanted(kind, nowMs))
+    const extra = this.#planPrefetch(due, nowMs)
+    const wanted = due.filter((kind) => extra.has(kind.name) || this.#isWanted(kind, nowMs))
     if (due.length === 0) this.#share.leftNone()
     if (wanted.length === 0) return this.#restMs(nowMs)
     const pauseMs = this.#share.pauseMs(nowMs)
     if (pauseMs > 0) return pauseMs
-    if (room === 0) return Infinity
+    if (room === 0 && extra.size === 0) return Infinity
     const share = this.#share.of(sumOf(due), 1 + peers)
-    return { ...this.#divide(wanted, Math.min(share, room)), share }
+    return { ...this.#divide(wanted, Math.min(share, room), extra), share }
   }
 
   /**
@@ -221,22 +229,48 @@ export class ClaimPlanner {
     return hasRoom && (count > 0 || wasRepeated) ? 0 : this.#restMs(nowMs)
   }
 
+  /**
+   * Returns how many jobs of each kind to claim besides those for free slots. If kinds compete for slots, the jobs
+   * that wait would get all of them, so either all due kinds are prefetched or none is.
+   */
+  #planPrefetch(due: readonly DueKind[], nowMs: number): ReadonlyMap<string, number> {
+    const { prefetched, shares } = this.#options
+    const short = due.filter(
+      ({ name, count, crashes }) =>
+        count === Infinity && crashes === 0 && this.#unhindered.has(name) && prefetched.isShort(name, nowMs),
+    )
+    const rivals = shares.areContested ? this.#due.length : 1
+    if (short.length < rivals || short.every(({ name }) => prefetched.isStocked(name))) return new Map()
+    const counts = short.map(({ name }) => {
+      const slots = Math.min(shares.limitOf(name), shares.slots / rivals)
+      return [name, prefetched.plan(name, slots, short.length)] as const
+    })
+    return new Map(counts.filter(([, count]) => count > 0))
+  }
+
   /** Divides the free slots among the kinds, and assigns each kind to the quota claim or to the scheduler. */
-  #divide(wanted: readonly DueKind[], maxCount: number): Omit<ClaimPlan, 'share'> {
+  #divide(
+    wanted: readonly DueKind[],
+    maxCount: number,
+    extra: ReadonlyMap<string, number>,
+  ): Omit<ClaimPlan, 'share'> {
     const { shares, hasQuotaClaim } = this.#options
     const asked = new Map(wanted.map((kind) => [kind.name, Math.min(kind.count, this.#roomFor(kind))]))
-    const counts = divideSlots(asked, { shares, maxCount: Math.min(maxCount, CLAIMED_MAX) })
+    const claimedMax = extra.size > 0 ? CLAIMED_MAX - PREFETCH_MAX : CLAIMED_MAX
+    const counts = divideSlots(asked, { shares, maxCount: Math.min(maxCount, claimedMax) })
     const asking = [...asked].filter(([, count]) => count > 0)
     const isContested =
-      asking.length > 1 && asking.some(([name, count]) => (counts.get(name) as number) < count)
+      (asking.length > 1 && asking.some(([name, count]) => (counts.get(name) as number) < count)) ||
+      (extra.size > 1 && shares.areContested)
     const kinds = wanted.map((kind) => {
       const definition = this.#definitionOf(kind)
       const { key, concurrencyPerKey } = definition.options
       const limitsKeys = key !== undefined && concurrencyPerKey !== undefined
       const walks = limitsKeys && !isContested && !this.#unhindered.has(kind.name)
-      return { ...kind, definition, count: counts.get(kind.name) as number, walks }
+      const count = (counts.get(kind.name) as number) + (extra.get(kind.name) ?? 0)
+      return { ...kind, definition, count, walks, prefetches: extra.has(kind.name) }
     })
-    const competing = kinds.filter(({ name }) => (asked.get(name) as number) > 0)
+    const competing = kinds.filter(({ name, prefetches }) => prefetches || (asked.get(name) as number) > 0)
     const needsScheduler = ({ name, definition, crashes, walks }: PlannedKind): boolean =>
       !hasQuotaClaim ||
       hasRate(definition) ||

@@ -53,6 +53,8 @@ export interface ClaimedItem {
    * towards the rate limit.
    */
   readonly isUncounted?: boolean
+  /** True if the item is known not to have begun before this claim. */
+  readonly isUnbegun?: boolean
 }
 
 interface ClaimOptions extends Capacity {
@@ -328,7 +330,10 @@ async function markHeld(
   return picked.flatMap(({ id }) => byId.get(id) ?? [])
 }
 
-export interface HeldRow extends StoredItem, Record<'journal_bytes', unknown> {}
+export interface HeldRow extends StoredItem, Record<'journal_bytes', unknown> {
+  /** The column `begun` as it was before the claim. Only the quota claim reads it. */
+  readonly had_begun?: unknown
+}
 
 /**
  * Returns the UPDATE that marks the items as held by this runner. It changes nothing if the runner's lease
@@ -411,6 +416,11 @@ export async function withJournals(
   const [calls, signals] = await Promise.all([readCalls(tx, wanted), readSignals(tx, wanted)])
   return rows.map((stored) => {
     const row = toWorkRow(stored)
-    return { row, calls: calls.get(row.incarnation) ?? [], signals: signals.get(row.incarnation) ?? [] }
+    return {
+      row,
+      calls: calls.get(row.incarnation) ?? [],
+      signals: signals.get(row.incarnation) ?? [],
+      isUnbegun: Number(stored.had_begun) === 0,
+    }
   })
 }

@@ -86,7 +86,7 @@ interface ClaimedRow extends HeldRow {
   readonly turn: unknown
 }
 
-const CLAIMED = sql`${WORK_COLUMNS}, journal_bytes, turn`
+const CLAIMED = sql`${WORK_COLUMNS}, journal_bytes, had_begun, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 

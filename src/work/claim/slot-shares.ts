@@ -37,6 +37,15 @@ export class SlotShares {
     return Math.max(0, this.#slots - this.#active - this.claimed)
   }
 
+  /** True if the kinds compete for slots, because their limits add up to more than there are. */
+  get areContested(): boolean {
+    return [...this.#limits.values()].reduce((sum, limit) => sum + limit, 0) > this.#slots
+  }
+
+  limitOf(name: string): number {
+    return Math.min(this.#slots, this.#limits.get(name) ?? Infinity)
+  }
+
   activeOf(name: string): number {
     return this.#of(name).active
   }

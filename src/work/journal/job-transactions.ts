@@ -15,7 +15,7 @@ import { columns, rowsOf } from '../rows/columns.ts'
 import { REFUSED_CALL } from '../rows/conditions.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { type CallRow, ON_FAILURE_PATH, STAGE } from '../rows/rows.ts'
-import { type CallAuthor, IS_SAME_CLAIM } from './claim-guard.ts'
+import { type CallAuthor, IS_SAME_CLAIM, isNotCancelled } from './claim-guard.ts'
 import { hasPremise, PREMISE, type Premise, premiseValues } from './premises.ts'
 import { CallRefused } from './write-call.ts'
 
@@ -87,11 +87,16 @@ export async function hasTransactions(
  * Selects the job's row if this transaction may still commit. The job need not be marked as held: a
  * transaction can outlast its attempt, and the job may be parked by then.
  *
+ * A prefetched job can begin after its cancellation has committed, and before its runner has read it. So a cancelled
+ * job commits nothing, except in its `onFailure`.
+ *
  * FOR SHARE blocks the updates that begin `onFailure` or end the job. FOR KEY SHARE would not block them.
  */
 function selectJob(store: Store, author: CallAuthor, { position }: CallRow): Sql {
   const { id, incarnation, guard, claimedAtMs, premises } = author
-  const isOpen = position.startsWith(ON_FAILURE_PATH) ? sql`s.ended_at_ms is null` : sql`s.phase = 'forward'`
+  const isOpen = position.startsWith(ON_FAILURE_PATH)
+    ? sql`s.ended_at_ms is null`
+    : sql`s.phase = 'forward' and (s.held_epoch is null or ${isNotCancelled(store)})`
   const leaseEpoch = sql`(select l.epoch from ${leaseOf(store, guard.owner)})`
   return sql`
     select s.incarnation

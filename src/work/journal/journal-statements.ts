@@ -73,7 +73,7 @@ const CHANGE_NAMES = columnsOf(CHANGE, '')
 const CHANGE_COLUMNS = columnsOf(CHANGE)
 /** This column contains the item's id if the same batch also starts the item. Otherwise it is null. */
 const STARTS = columns('starts')
-const COMPLETION = columns('id incarnation epoch claimed_at_ms ended_at_ms output position stage')
+const COMPLETION = columns('incarnation id epoch claimed_at_ms ended_at_ms output position stage')
 const COMPLETION_COLUMNS = columnsOf(COMPLETION)
 
 function changeValues({ id, incarnation, name, guard, change }: WorkWrites): SqlValue[] {
@@ -217,7 +217,8 @@ export function isOnlyCompletion({ start, calls, change, premises, isDecisive }:
  * - `completions` lists them, if the runner's lease is still valid.
  * - `completed` updates their rows. Its WHERE clause includes the checks of `selectAhead`, which saves a
  *   lookup and a row lock. It finds its rows with `id = any(…)`, because a join on the id would let the
- *   planner scan the whole index.
+ *   planner scan the whole index. Nor does it join `completions`, because PostgreSQL would copy each of its rows
+ *   once for every item.
  * - `missed` lists those that were not updated, unless an earlier copy of this batch has completed them.
  */
 function complete(store: Store, completions: readonly WorkWrites[], form: Form): Sql {
@@ -230,7 +231,7 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
     ({ id, incarnation, guard, claimedAtMs, change, premises: [premise] }) => {
       const written = isCallVersion(premise) ? [premise.position, premise.stage] : [null, 0]
       const end = [change?.endedAtMs ?? null, change?.output ?? null]
-      return [[id, incarnation, guard.epoch, claimedAtMs, ...end, ...written]]
+      return [[incarnation, id, guard.epoch, claimedAtMs, ...end, ...written]]
     },
   )
   const hasEarlierWrite = sql`(
@@ -254,20 +255,19 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
       update ${item} as s
       set phase = 'completed',
         held_epoch = null,
-        ended_at_ms = g.ended_at_ms,
-        output = g.output,
+        (ended_at_ms, output) = (
+          select g.ended_at_ms, g.output from completions as g where ${IS_SAME_CLAIM.g} limit 1
+        ),
         due_at_ms = null,
         is_ready = 0,
         crashes = 0,
         interruptions = 0,
         mismatched_at_ms = null,
         mismatched_by = null
-      from completions as g
       where s.id = any(array(select id from completions))
-        and ${IS_SAME_CLAIM.g}
+        and (select g.position is null or ${hasEarlierWrite} from completions as g where ${IS_SAME_CLAIM.g} limit 1)
         and s.held_epoch is not null
         and ${isNotCancelled(store)}
-        and (g.position is null or ${hasEarlierWrite})
       returning s.incarnation
     ),
     missed as (

@@ -103,6 +103,7 @@ async function replay(
       raiseEpoch: async () => {},
       onOver: () => {},
       onRetry: () => {},
+      onFailedAttempt: () => {},
       onDropped: () => {},
       mayEndWithoutSlot: () => true,
       hasFreeSlot: () => true,

@@ -7,6 +7,7 @@ import { staleEpochError } from '../journal/journal.ts'
 import { refusalOf, writeCall } from '../journal/write-call.ts'
 import { readCalls } from '../rows/call-statements.ts'
 import type { CallRow } from '../rows/rows.ts'
+import { readUnreadOf } from '../rows/signals.ts'
 import type { WorkRun } from './work-run.ts'
 
 interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
@@ -52,9 +53,18 @@ export async function commitWithRow(
     // If the conflicting row is missing, the store has lost it, and the run is stale too.
     const earlier = refusalOf(error) === 'conflict' ? await readCall(run, position) : undefined
     if (earlier !== undefined) return earlier
+    if (run.isJob && (await loadCancellation(run))) options.signal?.throwIfAborted()
     if (!hasAttemptEnded?.()) run.lose(staleEpochError(run.writer.author))
     throw staleEpochError(run.writer.author)
   }
+}
+
+/** Loads a cancellation that the runner has not read yet, and aborts the attempt at once. Returns whether there is one. */
+async function loadCancellation(run: WorkRun): Promise<boolean> {
+  if (run.over) return false
+  if (!run.isCancelRequested) run.receive(await readUnreadOf(run.env.store, run.row.incarnation))
+  if (run.isCancelRequested) run.cancellation.request('cancellation')
+  return run.isCancelRequested
 }
 
 export async function readCall(

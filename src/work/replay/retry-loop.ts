@@ -96,6 +96,7 @@ export async function attemptWithRetries<T>(
     if ('value' in ended) return succeeded(run, row, ended.value)
     const { error, counts } = ended
     unknown ||= ended.unknown
+    env.onFailedAttempt()
     if (await isSuperseded(run, error)) return never()
     if (earlier.hasSucceeded) continue
     const failures = row.failures + Number(counts)

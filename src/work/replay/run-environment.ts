@@ -35,12 +35,14 @@ export interface RunEnvironment {
   onDropped(): void
   /** Called when an attempt has failed, and another will follow. */
   onRetry(): void
+  /** Called when an attempt has failed, before the run gives up its slot. */
+  onFailedAttempt(): void
   hasFreeSlot(): boolean
   /**
    * Returns true if the run may give up its slot before its final state has committed, so that the next item
    * can be claimed sooner.
    */
-  mayEndWithoutSlot(): boolean
+  mayEndWithoutSlot(ended: WorkEnd): boolean
   /** Called when the run gives up its slot, and when it takes one again. */
   onIdle(idle: boolean): void
 }

@@ -351,7 +351,7 @@ export class WorkRun {
     // Release the slot before the final state has committed, so that the next claim can share a statement
     // with this write. Limits across workers are still enforced, because the store counts the item until the
     // commit.
-    if (!hasRunningAttempts && this.env.mayEndWithoutSlot()) this.activity.giveUpSlot()
+    if (!hasRunningAttempts && this.env.mayEndWithoutSlot(ended)) this.activity.giveUpSlot()
     if (!(await this.#leaveWith(change, ended))) return
     // Often nobody awaits the result, so a bug in the item's code would otherwise go unnoticed.
     if (ended.state === 'failed') logFailed(this, parseError(ended.reason ?? ''))

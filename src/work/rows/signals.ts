@@ -278,7 +278,7 @@ export async function cancelIfPossible(
   // same id. The loop then tries again, and ends the new item at once. Sending the new item a signal instead would
   // leave its id taken, so that a start after this cancellation would do nothing.
   for (;;) {
-    if (!hasCompensation && (await endBeforeBegin(tx, isChosen))) return true
+    if (!hasCompensation && (await endBeforeBegin(tx, sql`${isChosen} and ${isFirst}`))) return true
     const maySend = locksAtCommit || (await tx.query(lock)).length > 0
     const receiver = sql`${isChosen} and ${isPossible} and ${needsRunner}`
     if (maySend && (await insertFor(tx, receiver, CANCELLATION)) > 0) break
@@ -299,7 +299,10 @@ export async function cancelIfPossible(
   return true
 }
 
-/** Locks the cancelled items. If one has passed its point of no return or was cancelled by now, the transaction must run again. */
+/**
+ * Locks the cancelled items. If one has passed its point of no return or was cancelled by now, the transaction must run
+ * again. Another cancellation leaves no signal if it ends a prefetched job that was handed back.
+ */
 async function confirmCancellations(tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table, dialect } = tx.store
   const isChosen = dialect.isOneOf(sql`id`, 'text', ids)
@@ -309,6 +312,7 @@ async function confirmCancellations(tx: Transaction, ids: readonly string[]): Pr
     from ${table('work')}
     where ${isChosen}
       and phase <> 'completed'
+      and not (begun = 0 and ended_at_ms is not null)
       and ${countCancellations(tx.store)} = 1
       and not ${isPastNoReturn(tx.store, table('work'))}`)
   if (inTime.length < new Set(ids).size)

@@ -33,6 +33,7 @@ import { scopeOf } from '../rows/rows.ts'
 import type { Signal } from '../rows/signals.ts'
 import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
 import { PollPlanner } from './poll-planner.ts'
+import { Prefetcher } from './prefetcher.ts'
 import type { RunnerLease } from './runner-lease.ts'
 import { StoreTime } from './store-time.ts'
 import type { WorkInMemory } from './work-in-memory.ts'
@@ -69,6 +70,7 @@ export class WorkLoader {
   readonly polls: PollPlanner
   readonly claims: ClaimPlanner
   readonly time: StoreTime
+  readonly prefetcher: Prefetcher
   readonly #parts: LoaderOptions
   readonly #wanted: Wanted
   readonly #floor: DueFloor
@@ -79,17 +81,26 @@ export class WorkLoader {
   readonly #unblocked = new Set<string>()
   #suspects: WorkRun[] = []
   #isLoading = false
+  #isPrefetching = false
+  /** The items that have left memory without a write since the latest sweep, and whose attempts may still be running. */
+  readonly #droppedRunning = new Set<string>()
 
   constructor(parts: LoaderOptions) {
     this.#parts = parts
     const { store, known, lease, runs, schedules, pollIntervalMs } = parts
     this.polls = new PollPlanner(pollIntervalMs)
     this.time = new StoreTime(store.clock)
+    this.prefetcher = new Prefetcher({
+      ...parts,
+      start: (holder, claimed) => this.#start(holder, claimed),
+      sweepSoon: () => this.polls.sweepSoon(),
+    })
     this.#floor = new DueFloor(store, 'work')
     this.claims = new ClaimPlanner({
       known,
       ticking: new Set(schedules.map(({ definition }) => definition.name)),
       shares: runs.shares,
+      prefetched: runs.prefetched,
       hasQuotaClaim: store.dialect.writableCte,
       pollIntervalMs,
     })
@@ -115,6 +126,10 @@ export class WorkLoader {
    */
   get claimOfBacklog(): Promise<unknown> | undefined {
     const { store, runs } = this.#parts
+    // Finished jobs keep their slots if too many completions wait. No claim would follow then.
+    if (runs.prefetched.size > 0 && !runs.admitsEnds) return undefined
+    if (this.#isPrefetching) return this.loaded
+    if (runs.prefetched.size > 0 && runs.isBehind) return runs.prefetched.changed
     // On PostgreSQL, the journal should wait only for a claim that has reserved slots, as the quota claim
     // does, or that is gathering its jobs. The next such claim can share a statement with the journal's writes.
     const isInFlight = store.dialect.singleWriter
@@ -145,6 +160,12 @@ export class WorkLoader {
           or requested is not null
           or (is_paused = 0 and ${hasWorkSoon})
       )`
+  }
+
+  /** Call it when an item has left memory without a write, so that its row may still be marked as held. */
+  dropped(run: WorkRun | undefined): void {
+    if (run && (!run.activity.idle || run.attempts.awaitsLateOutcome)) this.#droppedRunning.add(run.id)
+    this.polls.sweepSoon()
   }
 
   /** Looks for work once. Returns the delay in milliseconds until more work is expected, or Infinity. */
@@ -199,19 +220,25 @@ export class WorkLoader {
     let left = plan.maxCount
     const beganAtMs = store.clock.monotonic()
     this.#isLoading = true
+    const prefetching = new Set(plan.heads.filter(({ prefetches }) => prefetches).map(({ name }) => name))
+    this.#isPrefetching = prefetching.size > 0
     const startAll = async (items: readonly ClaimedItem[]): Promise<void> => {
       await failpoint('work.claimed')
+      const waiting: ClaimedItem[] = []
       for (const item of items) {
-        claimed.set(item.row.name, (claimed.get(item.row.name) ?? 0) + 1)
-        this.#start(holder, item)
+        const { id, name } = item.row
+        claimed.set(name, (claimed.get(name) ?? 0) + 1)
+        if (prefetching.has(name) && !runs.has(id)) waiting.push(item)
+        else this.#start(holder, item)
       }
-      left -= items.length
+      left -= items.length - waiting.length
       runs.shares.claimed = 0
+      this.prefetcher.add(holder, waiting)
     }
     try {
       const { heads: quotas, isContested } = plan
       if (quotas.length > 0) {
-        runs.shares.claimed = quotas.reduce((sum, { count }) => sum + count, 0)
+        runs.shares.claimed = quotas.reduce((sum, { count, prefetches }) => sum + (prefetches ? 0 : count), 0)
         await startAll(await claimQuotas(store, journal, { holder, quotas, isContested }))
       }
       const scheduled = left > 0 ? this.claims.forScheduler(plan, claimed) : []
@@ -222,7 +249,8 @@ export class WorkLoader {
         await startAll(await this.#claimScheduled(holder, scheduled, left))
       }
       const waitMs = this.claims.claimed(plan, scheduled, claimed, store.clock.monotonic())
-      if (scheduled.length === 0) await this.#gather(claimed, store.clock.monotonic() - beganAtMs)
+      if (scheduled.length === 0 && prefetching.size === 0)
+        await this.#gather(claimed, store.clock.monotonic() - beganAtMs)
       return waitMs
     } catch (error) {
       this.polls.sweepSoon() // the claim may have committed
@@ -230,7 +258,9 @@ export class WorkLoader {
       throw error
     } finally {
       this.#isLoading = false
+      this.#isPrefetching = false
       runs.shares.claimed = 0
+      this.prefetcher.beginSoon()
     }
   }
 
@@ -276,6 +306,7 @@ export class WorkLoader {
     for (const name of found.paused) {
       if (!before.includes(name)) log.info('paused by an operator', { scope: scopeOf(name) })
       for (const run of runs.of(name)) run.activity.yield()
+      this.prefetcher.handBackWhere((row) => row.name === name)
     }
     return found
   }
@@ -316,16 +347,29 @@ export class WorkLoader {
       hasExpiredRunner,
       isAfterOutage,
       wasLostInOutage,
-      isInMemory: (id: string) => runs.keeps(id),
+      isInMemory: (id: string) => runs.keeps(id) || this.prefetcher.keeps(id),
     }
+    this.prefetcher.retryHandBacks()
+    const dropped = [...this.#droppedRunning]
     const { released, own } = await sweep(store, holder, seen)
-    if (own.length === 0) return released
-    const claiming = claimOwn(store, holder, own).then((claimed) => {
-      for (const one of claimed) this.#start(holder, one)
-    })
-    this.loaded = claiming.catch(() => this.polls.sweepSoon())
-    await claiming
+    if (own.length > 0) {
+      const claiming = claimOwn(store, holder, own).then((claimed) => this.#startOwn(holder, claimed))
+      this.loaded = claiming.catch(() => this.polls.sweepSoon())
+      await claiming
+    }
+    for (const id of dropped) this.#droppedRunning.delete(id)
     return released
+  }
+
+  /**
+   * The jobs can outnumber the slots, because they include those whose completions have not committed, and those of
+   * a claim whose reply was lost. So only the jobs that were running continue at once.
+   */
+  #startOwn(holder: Holder, claimed: readonly ClaimedItem[]): void {
+    const { prefetched } = this.#parts.runs
+    const mustWait = ({ row }: ClaimedItem) => prefetched.takes(row.name) && !this.#droppedRunning.has(row.id)
+    for (const one of claimed) if (!mustWait(one)) this.#start(holder, one)
+    this.prefetcher.add(holder, claimed.filter(mustWait))
   }
 
   /**
@@ -336,6 +380,8 @@ export class WorkLoader {
     const { store, runs } = this.#parts
     const events = await readEvents(store, names, holder.owner)
     await failpoint('work.events')
+    // A job that was cancelled while it waited for a slot must not begin.
+    this.prefetcher.handBackWhere(({ id }) => events.some(({ workId }) => workId === id))
     const byRun = new Map<WorkRun, Signal[]>()
     const others: Signal[] = []
     for (const event of events) {

@@ -1,6 +1,7 @@
 import * as v from 'valibot'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { count, durationMs, type EntriesOf, flag } from '../../core/validation/option-schemas.ts'
+import type { Store } from '../../store/store.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
 
@@ -61,4 +62,16 @@ export interface ResolvedRunner extends v.InferOutput<typeof WorkRunnerSchema> {
   /** True if the runner belongs to a call of `drain`. It then does not listen for notifications. */
   readonly isDrain?: boolean
   readonly log: Log
+}
+
+/** True if the runner may claim jobs of this kind before it has slots for them. See claim/prefetched.ts. */
+export function mayPrefetch(store: Store, runner: ResolvedRunner, definition: ResolvedDefinition): boolean {
+  return (
+    store.dialect.writableCte &&
+    definition.kind === 'job' &&
+    !definition.isLimited &&
+    definition.options.debounce === undefined &&
+    !runner.alwaysReplay &&
+    !runner.schedules.some((schedule) => schedule.definition.name === definition.name)
+  )
 }

@@ -12,6 +12,7 @@ import type { Store } from '../../store/store.ts'
 import { untilEnded } from '../attempts/late-attempts.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
 import type { ClaimedItem } from '../claim/claim.ts'
+import { Prefetched } from '../claim/prefetched.ts'
 import { sharesOf } from '../claim/slot-shares.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/claim-guard.ts'
@@ -31,7 +32,7 @@ import { execute } from './execute-code.ts'
 import { WorkLoader } from './loader.ts'
 import { LocalStarts } from './local-starts.ts'
 import { RunnerLease } from './runner-lease.ts'
-import type { ResolvedRunner } from './runner-options.ts'
+import { mayPrefetch, type ResolvedRunner } from './runner-options.ts'
 import { Shutdown } from './shutdown.ts'
 import { SlowStart } from './slow-start.ts'
 import { WorkInMemory } from './work-in-memory.ts'
@@ -92,7 +93,16 @@ export class WorkRunner extends BackgroundPart {
       onRoom: () => this.#slotFreed(undefined),
       countWriting: () => this.#runs.all().filter(({ writer }) => !writer.isDurable).length,
     })
-    this.#runs = new WorkInMemory(sharesOf(options.definitions, options.concurrency), slowStart)
+    const shares = sharesOf(options.definitions, options.concurrency)
+    const eligible = options.definitions.filter((definition) => mayPrefetch(store, options, definition))
+    this.#runs = new WorkInMemory(
+      shares,
+      slowStart,
+      new Prefetched(
+        shares,
+        eligible.map(({ name }) => name),
+      ),
+    )
     this.#journal = new Journal(store, (guard) => this.#working?.lease.holds(guard) === true, {
       maxInFlight: store.dialect.singleWriter ? 1 : 2,
       maxBatch: 500,
@@ -312,6 +322,8 @@ export class WorkRunner extends BackgroundPart {
     onOver: RunEnvironment['onOver'],
   ): RunEnvironment {
     const { log, parkDelayMs, abandonTimeoutMs, alwaysReplay } = this.#options
+    const { clock } = this.#store
+    const beganAtMs = clock.monotonic()
     return {
       store: this.#store,
       journal: this.#journal,
@@ -337,9 +349,13 @@ export class WorkRunner extends BackgroundPart {
       },
       onOver,
       onRetry: () => this.#runs.count(name, 'retried'),
-      onDropped: () => this.#working?.loader.polls.sweepSoon(),
+      onFailedAttempt: () => this.#working?.loader.prefetcher.attemptFailed(name),
+      onDropped: () => this.#working?.loader.dropped(this.#runs.get(id)),
       hasFreeSlot: () => priority === TICK_PRIORITY || this.#runs.roomFor(name) > 0,
-      mayEndWithoutSlot: () => this.#runs.admitEnd(id),
+      mayEndWithoutSlot: ({ state }) => {
+        if (state === 'completed') this.#runs.prefetched.ended(name, beganAtMs, clock.monotonic())
+        return this.#runs.admitEnd(id)
+      },
       onIdle: (idle) => {
         this.#runs.setIdle(name, idle)
         if (idle) this.#slotFreed(name)
@@ -374,8 +390,11 @@ export class WorkRunner extends BackgroundPart {
   }
 
   #slotFreed(name: string | undefined): void {
-    const hasRested = this.#working?.loader.claims.slotFreed(name)
-    if (hasRested || this.#runs.isBehind) this.#claimSoon()
+    const { loader } = this.#working ?? {}
+    const hasRested = loader?.claims.slotFreed(name)
+    loader?.prefetcher.beginSoon()
+    const isStocked = name !== undefined && this.#runs.prefetched.isStocked(name)
+    if (hasRested || (this.#runs.isBehind && !isStocked)) this.#claimSoon()
   }
 
   /**

@@ -47,11 +47,13 @@ export class Shutdown {
     await this.#parts.loader.loaded
     const runs = this.#parts.runs.all()
     for (const run of runs) run.activity.yield()
+    await this.#parts.loader.prefetcher.handBackAll()
     await this.#parts.runs.left(runs)
   }
 
   /** Parks each item before its next step. The lease is released once all items have left memory. */
   begin(): void {
+    void this.#parts.loader.prefetcher.handBackAll()
     for (const run of this.#parts.runs.all()) run.activity.yield()
   }
 
@@ -85,6 +87,7 @@ export class Shutdown {
   }
 
   loseAll(reason: unknown): void {
+    void this.#parts.loader.prefetcher.handBackAll()
     for (const run of this.#parts.runs.all()) run.lose(reason)
   }
 }

@@ -1,3 +1,4 @@
+import type { Prefetched } from '../claim/prefetched.ts'
 import type { SlotShares } from '../claim/slot-shares.ts'
 import type { WorkRun } from '../replay/work-run.ts'
 import type { WorkEnd } from '../rows/rows.ts'
@@ -14,6 +15,7 @@ export class WorkInMemory {
   readonly #ending = new Set<string>()
   readonly shares: SlotShares
   readonly slowStart: SlowStart
+  readonly prefetched: Prefetched
   #onRemoved: (() => void)[] = []
   /** True if the store may contain due items that the runner has not claimed. */
   isBehind = false
@@ -26,7 +28,8 @@ export class WorkInMemory {
    */
   readonly countsByKind = new Map<string, { handled: number; retried: number; failed: number }>()
 
-  constructor(shares: SlotShares, slowStart: SlowStart) {
+  constructor(shares: SlotShares, slowStart: SlowStart, prefetched: Prefetched) {
+    this.prefetched = prefetched
     this.shares = shares
     this.slowStart = slowStart
   }
@@ -92,13 +95,17 @@ export class WorkInMemory {
    * Returns true if a finished item may release its slot before its final state has committed. Such items
    * would run again after a crash, so their number is limited. Without the limit, a runner whose claims
    * succeed while its journal writes fail could work through a whole backlog, all of which would have to run
-   * again.
+   * again. With prefetched jobs, each claim is larger and carries more completions, so the limit grows.
    */
   admitEnd(id: string): boolean {
     this.slowStart.ends()
-    if (this.#ending.size >= this.shares.slots) return false
+    if (!this.admitsEnds) return false
     this.#ending.add(id)
     return true
+  }
+
+  get admitsEnds(): boolean {
+    return this.#ending.size < this.shares.slots + this.prefetched.depth
   }
 
   setIdle(name: string, idle: boolean): void {

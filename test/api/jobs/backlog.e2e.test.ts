@@ -2,6 +2,8 @@
 import { createHash } from 'node:crypto'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { manualClock } from '#support/manual-clock'
+import { storeOf } from '#support/store-at'
 import { until } from '#support/wait'
 import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
@@ -27,12 +29,16 @@ describe('a backlog of jobs', () => {
     "updates each job's row only twice, and commits completions together with new claims, given %s",
     async (_, kinds, options, concurrency) => {
       const { hf } = await freshShop('postgres')
+      // If a busy machine stalls for 100 ms, the worker hands its prefetched jobs back, which adds two writes to each.
+      const clock = manualClock({ nowMs: Date.now() })
+      Object.assign(storeOf(hf), { clock })
       for (const statement of RECORD_WRITES.split(/;\n/)) await hf.transaction((tx) => tx.execute(statement))
       const jobs = inputs(kinds).map(({ input }) => hf.job(`mail-${input}`, (n: number) => n, options))
-      const handles = []
-      for (const job of jobs) handles.push(...(await job.startMany(hf, inputs(300 / kinds))))
-      await hf.worker(jobs, { ...(concurrency && { concurrency }) }).start()
-      await Promise.all(handles.map((handle) => handle.result()))
+      for (const job of jobs) await job.startMany(hf, inputs(300 / kinds))
+      void hf.worker(jobs, { ...(concurrency && { concurrency }) }).start()
+      const unfinished = () =>
+        hf.transaction((tx) => tx.query('select 1 from holdfast.holdfast_work where ended_at_ms is null'))
+      await until(async () => (await clock.advance(0).then(unfinished)).length === 0)
 
       const [counts] = await hf.transaction((tx) =>
         tx.query(`select sum(n)::int as writes, count(*) filter (where phases = 2)::int as shared

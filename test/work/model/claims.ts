@@ -29,6 +29,8 @@ export interface ClaimFaults {
   drop: number
   /** The store loses the latest claim, and everything after it. */
   failover: number
+  /** A process prefetches the item, finds no slot for it, and hands it back. */
+  handBack: number
 }
 
 interface Run {
@@ -65,19 +67,22 @@ interface World {
 }
 
 const WRITES = ['start', 'park', 'call', 'transaction', 'park', 'end'] as const
+/** The `index` of a hand-back, which is no part of the item's progress. It neither checks nor locks the lease. */
+const HAND_BACK = -1
+const nameOf = (index: number) => WRITES[index] ?? 'hand-back'
 
 type Add = (label: string, change: (w: World) => unknown, fault?: keyof ClaimFaults) => void
 
 export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Model<World> {
   function isAccepted({ saga, leases }: World, { run, index }: Write): boolean {
-    if (rules.checksLease && leases[run.process] !== run.leaseEpoch) return false
+    if (rules.checksLease && index !== HAND_BACK && leases[run.process] !== run.leaseEpoch) return false
     if (WRITES[index] === 'start') return true
     if (rules.checksHolder && saga?.process !== run.process) return false
     return !rules.checksEpoch || saga?.epoch === run.epoch
   }
 
   function addWriteMoves(now: World, write: Write, i: number, add: Add): void {
-    const what = `"${WRITES[write.index]}" of claim ${write.run.claim}`
+    const what = `"${nameOf(write.index)}" of claim ${write.run.claim}`
     if (write.isChecked) add(`${what} commits`, (w) => commit(w, i))
     else if (isAccepted(now, write))
       add(`${what} is checked`, (w) => Object.assign(w.writes[i] as Write, { isChecked: true }))
@@ -94,13 +99,15 @@ export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Mod
     const checked = writes.filter(({ isChecked }) => isChecked)
     if (
       !checked.some(
-        ({ run, index }) => run.process === p && rules.locksLease.includes(WRITES[index] ?? 'end'),
+        ({ run, index }) => run.process === p && rules.locksLease.some((name) => name === nameOf(index)),
       )
     )
       add(`the lease of process ${p} is revoked`, (w) => (w.leases[p] as number)++, 'pause')
     if (runs[p] !== null) add(`process ${p} drops the saga`, (w) => drop(w, p), 'drop')
     if (saga === null || saga.written === WRITES.length || (rules.locksSaga && checked.length > 0)) return
     if (!saga.isHeld && runs[p] === null) add(`process ${p} claims the saga`, (w) => claim(w, p))
+    if (!saga.isHeld && runs[p] === null)
+      add(`process ${p} prefetches it, and hands it back`, (w) => prefetch(w, p), 'handBack')
     const isLost = leases[saga.process] !== saga.leaseEpoch || (saga.process === p && runs[p] === null)
     if (saga.isHeld && isLost)
       add(`process ${p} releases the saga`, (w) => {
@@ -119,7 +126,7 @@ export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Mod
       claims: 1,
       isStartDenied: false,
       hasStaleWrite: false,
-      faultsLeft: { pause: 0, duplicate: 0, drop: 0, failover: 0, ...faults },
+      faultsLeft: { pause: 0, duplicate: 0, drop: 0, failover: 0, handBack: 0, ...faults },
     },
     next(now) {
       const moves: Move<World>[] = []
@@ -146,23 +153,32 @@ export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Mod
   }
 }
 
-function claim(w: World, process: number): void {
+function hold(w: World, process: number): Run {
   const saga = w.saga as Saga
   const run = { claim: ++w.claims, process, leaseEpoch: w.leases[process] as number, epoch: saga.epoch + 1 }
   if (w.faultsLeft.failover > 0) w.beforeClaim = saga
   w.saga = { ...saga, ...run, isHeld: true }
+  return run
+}
+
+function claim(w: World, process: number): void {
+  const run = hold(w, process)
   w.runs[process] = run
-  w.writes.push({ run, index: saga.written, isChecked: false, isAwaited: true })
+  w.writes.push({ run, index: (w.saga as Saga).written, isChecked: false, isAwaited: true })
+}
+
+function prefetch(w: World, process: number): void {
+  w.writes.push({ run: hold(w, process), index: HAND_BACK, isChecked: false, isAwaited: false })
 }
 
 function commit(w: World, i: number): void {
   const { run, index, isAwaited } = w.writes.splice(i, 1)[0] as Write
-  const leaves = WRITES[index] === 'park' || WRITES[index] === 'end'
+  const leaves = ['park', 'end', 'hand-back'].includes(nameOf(index))
   w.saga ??= { ...run, isHeld: true, written: 0 }
   // Rows only move forward, so a repeated start or call changes nothing.
   if (leaves ? w.saga.isHeld : w.saga.written <= index) {
     w.hasStaleWrite ||= w.saga.claim !== run.claim
-    w.saga.written = index + 1
+    if (index !== HAND_BACK) w.saga.written = index + 1
     if (leaves) w.saga.isHeld = false
   }
   if (isAwaited && leaves) drop(w, run.process)

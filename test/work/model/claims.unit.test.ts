@@ -19,6 +19,8 @@ describe('the model of a saga that moves between processes', () => {
   it.each([
     { pause: 1, duplicate: 1, drop: 1 },
     { pause: 2, failover: 1 },
+    { handBack: 1, pause: 1, duplicate: 1 },
+    { handBack: 1, failover: 1 },
   ])('accepts only the writes of its latest claim, with the faults %j', (faults) => {
     expect(problemsOf(PROTOCOL, faults)).toEqual([])
   })
@@ -28,6 +30,7 @@ describe('the model of a saga that moves between processes', () => {
     ['checksEpoch', { duplicate: 1 }, STALE],
     ['checksHolder', { failover: 1 }, STALE],
     ['locksSaga', { drop: 1 }, STALE],
+    ['checksEpoch', { handBack: 1 }, STALE],
   ])('finds a violation if the rule %s is disabled, given the faults %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
   })
