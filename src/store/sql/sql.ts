@@ -11,7 +11,6 @@ export class Sql {
   /** Set if the statement comes from a tagged template. Its compiled text can then be cached. */
   readonly template: Template | undefined
   #parts: readonly SqlPart[] | undefined
-  #constant: boolean | undefined
 
   constructor(from: readonly SqlPart[] | Template) {
     if (Array.isArray(from)) this.#parts = from
@@ -34,14 +33,6 @@ export class Sql {
   get parts(): readonly SqlPart[] {
     this.#parts ??= partsOf(this.template as Template)
     return this.#parts
-  }
-
-  /** True if the fragment has no parameters. */
-  get constant(): boolean {
-    this.#constant ??=
-      this.template?.holes.every((hole) => isSql(hole) && hole.constant) ??
-      this.parts.every((part) => part.kind !== 'value')
-    return this.#constant
   }
 }
 
@@ -71,14 +62,6 @@ export function sql(strings: TemplateStringsArray, ...holes: readonly (SqlValue 
 }
 
 const NOT_A_TEMPLATE = 'use it as a template tag: sql`select …`; for a constant string, use sql.raw(text)'
-
-function isSql(hole: SqlValue | Sql): hole is Sql {
-  return hole instanceof Sql
-}
-
-function isValue(hole: SqlValue | Sql): hole is SqlValue {
-  return !(hole instanceof Sql)
-}
 
 /** Flattens a template and its nested fragments into one list, without a copy for each level. */
 function partsOf({ strings, holes }: Template, parts: SqlPart[] = []): SqlPart[] {
@@ -172,26 +155,22 @@ export function compileSql(statement: Sql, syntax: SqlSyntax): CompiledSql {
       subject: 'the statement',
       problems: [`it must be a string, or made by sql\`…\`, got ${show(statement)}`],
     })
-  const { template } = statement
-  if (template === undefined) return compileParts(statement.parts, syntax)
-  const { holes } = template
-  const fragments = holes.filter(isSql)
-  if (!fragments.every((fragment) => fragment.constant)) return compileParts(statement.parts, syntax)
-  return {
-    text: cachedText(syntax, template, () => compileParts(statement.parts, syntax).text),
-    values: fragments.length === 0 ? (holes as readonly SqlValue[]) : holes.filter(isValue),
-  }
+  const { parts, template } = statement
+  const values: SqlValue[] = []
+  for (const part of parts) if (part.kind === 'value') values.push(part.value)
+  const isCached = template !== undefined && parts.length <= CACHED_PARTS_MAX
+  return { text: isCached ? cachedText(syntax, template.strings, parts) : textOf(parts, syntax), values }
 }
 
-function compileParts(parts: readonly SqlPart[], syntax: SqlSyntax): CompiledSql {
-  const values: SqlValue[] = []
+function textOf(parts: readonly SqlPart[], syntax: SqlSyntax): string {
   let text = ''
+  let position = 0
   for (const part of parts) {
     if (part.kind === 'text') text += part.text
     else if (part.kind === 'name') text += part.path.map((n) => syntax.quoteName(n)).join('.')
-    else text += syntax.placeholder(values.push(part.value))
+    else text += syntax.placeholder(++position)
   }
-  return { text, values }
+  return text
 }
 
 /** How a dialect writes names and parameters. */
@@ -200,29 +179,41 @@ export interface SqlSyntax {
   placeholder(position: number): string
 }
 
-/**
- * Caches the compiled text of a template by dialect, call site and first nested fragment. That fragment is
- * usually a table name, so each store gets its own entry. Nested fragments must not have parameters.
- */
-function cachedText(syntax: SqlSyntax, { strings, holes }: Template, compose: () => string): string {
-  const byCallSite = getOrCreate(textCache, syntax, newMap<TemplateStringsArray, WeakMap<object, CachedText>>)
-  const byFragment = getOrCreate(byCallSite, strings, newMap<object, CachedText>)
-  const fragments = holes.map((hole) => (isSql(hole) ? hole : undefined))
-  const first = holes.find(isSql) ?? strings
-  const known = byFragment.get(first)
-  if (known?.fragments.every((fragment, i) => fragment === fragments[i])) return known.text
-  const text = compose()
-  byFragment.set(first, { fragments, text })
-  return text
-}
+const CACHED_PARTS_MAX = 1_000
+const TEXTS_PER_CALL_SITE = 16
+const ANY_VALUE: SqlPart = { kind: 'value', value: null }
 
 interface CachedText {
-  /** One entry per template substitution: the fragment, or undefined for a parameter. */
-  readonly fragments: readonly (Sql | undefined)[]
+  readonly parts: readonly SqlPart[]
   readonly text: string
 }
 
-const textCache = new WeakMap<SqlSyntax, WeakMap<TemplateStringsArray, WeakMap<object, CachedText>>>()
+const textCache = new WeakMap<SqlSyntax, WeakMap<TemplateStringsArray, CachedText[]>>()
+
+/**
+ * Returns the same string for statements that differ only in their values. Later steps look a text up in several maps,
+ * which is only cheap for a string whose hash is already known.
+ */
+function cachedText(syntax: SqlSyntax, callSite: TemplateStringsArray, parts: readonly SqlPart[]): string {
+  const byCallSite = getOrCreate(textCache, syntax, newMap<TemplateStringsArray, CachedText[]>)
+  const texts = getOrCreate(byCallSite, callSite, (): CachedText[] => [])
+  const known = texts.find(
+    (one) =>
+      one.parts.length === parts.length && one.parts.every((part, i) => isAlike(part, parts[i] as SqlPart)),
+  )
+  if (known !== undefined) return known.text
+  const text = textOf(parts, syntax)
+  texts.unshift({ parts: parts.map((part) => (part.kind === 'value' ? ANY_VALUE : part)), text })
+  if (texts.length > TEXTS_PER_CALL_SITE) texts.pop()
+  return text
+}
+
+function isAlike(a: SqlPart, b: SqlPart): boolean {
+  if (a === b) return true
+  if (a.kind === 'text') return b.kind === 'text' && a.text === b.text
+  if (a.kind === 'value') return b.kind === 'value'
+  return b.kind === 'name' && a.path.length === b.path.length && a.path.every((name, i) => name === b.path[i])
+}
 
 function newMap<K extends WeakKey, V>(): WeakMap<K, V> {
   return new WeakMap()
