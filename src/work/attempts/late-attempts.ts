@@ -24,18 +24,18 @@ export interface Attempt {
   /** The time at which the attempt times out, on the monotonic clock. */
   readonly limitAtMs: number
   readonly running: Promise<unknown>
-  readonly basis: AttemptBasis
+  readonly dependencies: AttemptDependencies
   /** Set when the attempt has succeeded. */
   success?: { readonly value: unknown } | undefined
 }
 
 /** The commits on which an attempt's success depends. A later run ignores that success if any of them was lost. */
-export interface AttemptBasis {
+export interface AttemptDependencies {
   /** The item's input. A debounced item or a child can have another one after a failover. */
   readonly input: string | null
   /** The latest named transactions of a job. The list grows while the attempt runs. */
   readonly transactions: readonly SeenTransaction[]
-  /** Set if the attempt calls a participant that may share the store's database. See `Premise`. */
+  /** Set if the attempt calls a participant that may share the store's database. See `Precondition`. */
   readonly serverRun?: number | undefined
 }
 

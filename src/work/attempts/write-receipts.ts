@@ -1,8 +1,8 @@
 /**
  * A failover can lose a write that an attempt has made through `hf`, while the attempt lives on. Each such transaction
- * therefore commits a *receipt*: a journal row that becomes a premise of the run (see journal/premises.ts). If it is
+ * therefore commits a *receipt*: a journal row that becomes a precondition of the run (see journal/preconditions.ts). If it is
  * lost, the attempt's success is not recorded, and the attempt runs again. The transaction also fails if the store has
- * already lost the item or an earlier premise.
+ * already lost the item or an earlier precondition.
  *
  * SQLite has no failover, and on Citus a receipt would turn each commit into a two-phase commit.
  */
@@ -16,7 +16,13 @@ import type { Store, TransactionOptions } from '../../store/store.ts'
 import type { Guard } from '../../store/transaction/guard.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { type JournalWriter, staleEpochError } from '../journal/journal.ts'
-import { hasPremise, hasServerRun, PREMISE, type Premise, premiseValues } from '../journal/premises.ts'
+import {
+  hasPrecondition,
+  hasServerRun,
+  PRECONDITION,
+  type Precondition,
+  preconditionValues,
+} from '../journal/preconditions.ts'
 import { type CallRow, markerRow, RECEIPT_PATH } from '../rows/rows.ts'
 
 const LOST_SQL_STATE = 'HF002'
@@ -39,8 +45,8 @@ export function receiptGuard(
   if (store !== run.env.store || mode.isSupervised || !hasServerRun(store)) return undefined
   // The application's `transaction` option may join an open transaction, which can still roll back afterwards.
   if (mode.application && engineOf(store).library?.opener === 'option') return undefined
-  // Later premises might not be visible in the transaction.
-  const { premises } = run.writer
+  // Later preconditions might not be visible in the transaction.
+  const { preconditions } = run.writer
   const receipt = {
     ...markerRow('job-transaction', null, 0, Math.floor(run.env.nowMs())),
     position: RECEIPT_PATH + randomUUID(),
@@ -57,7 +63,7 @@ export function receiptGuard(
   return {
     async prepare() {},
     async begin() {},
-    check: async () => [insertReceipt(run, premises, receipt), wasWritable],
+    check: async () => [insertReceipt(run, preconditions, receipt), wasWritable],
     explain(error) {
       if (!isHoldfastError(error, 'STATEMENT_FAILED') || error.details.sqlState !== LOST_SQL_STATE)
         return error
@@ -67,7 +73,7 @@ export function receiptGuard(
     },
     committed() {
       if (!isWritten) return
-      run.writer.wrote(receipt, premises)
+      run.writer.wrote(receipt, preconditions)
       run.job.noteTransaction(receipt, run.env.nowMs())
     },
   }
@@ -75,16 +81,16 @@ export function receiptGuard(
 
 function insertReceipt(
   { env: { store }, writer }: ReceivingRun,
-  premises: readonly Premise[],
+  preconditions: readonly Precondition[],
   row: CallRow,
 ): Statement {
   const { id, incarnation } = writer.author
   const tableOf = (name: string) => compileSql(store.table(name), store.dialect).text
-  const rows = premises.map((premise) => {
-    const values = premiseValues(premise).map((value) =>
+  const rows = preconditions.map((precondition) => {
+    const values = preconditionValues(precondition).map((value) =>
       typeof value === 'string' ? asText(value) : String(value),
     )
-    return `(${PREMISE.map(({ type }, i) => `cast(${values[i]} as ${type})`).join(', ')})`
+    return `(${PRECONDITION.map(({ type }, i) => `cast(${values[i]} as ${type})`).join(', ')})`
   })
   const body = `
     insert into ${tableOf('work_call')} (
@@ -99,8 +105,8 @@ function insertReceipt(
       and s.incarnation = ${incarnation}
       and not exists (
         select
-        from (values ${rows.join(', ')}) as p (${PREMISE.map(({ name }) => name).join(', ')})
-        where ${compileSql(hasPremise(store), store.dialect).text} is not true
+        from (values ${rows.join(', ')}) as p (${PRECONDITION.map(({ name }) => name).join(', ')})
+        where ${compileSql(hasPrecondition(store), store.dialect).text} is not true
       );
     if not found then
       raise 'the store has lost earlier writes of this work' using errcode = '${LOST_SQL_STATE}';

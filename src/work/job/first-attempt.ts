@@ -11,7 +11,12 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { idempotencyKey } from '../../participant/step.ts'
-import { type AttemptBasis, attemptKey, hasLateAttempts, lateAttempts } from '../attempts/late-attempts.ts'
+import {
+  type AttemptDependencies,
+  attemptKey,
+  hasLateAttempts,
+  lateAttempts,
+} from '../attempts/late-attempts.ts'
 import {
   type AttemptContext,
   type AttemptSubject,
@@ -112,7 +117,7 @@ class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
     return this.#run.calls
   }
 
-  get basis(): AttemptBasis {
+  get dependencies(): AttemptDependencies {
     return { input: this.#run.row.input, transactions: this.#run.job.transactions }
   }
 

@@ -4,7 +4,7 @@ import type { Store } from '../../store/store.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
 import type { Holder } from '../rows/holders.ts'
 import { CANCEL } from '../rows/signals.ts'
-import { hasPremise, PREMISE, type Premise, premiseValues } from './premises.ts'
+import { hasPrecondition, PRECONDITION, type Precondition, preconditionValues } from './preconditions.ts'
 
 /**
  * Identifies the claim under which a runner writes. Each write checks three things, and the model in the
@@ -29,7 +29,7 @@ export interface CallAuthor {
    * then tells a late write of the former run apart from the writes of the new run. Null if the item is not held.
    */
   readonly claimedAtMs: number | null
-  readonly premises: readonly Premise[]
+  readonly preconditions: readonly Precondition[]
   /**
    * True if the writes take the item to its point of no return, such as its pivot or its completion. Such
    * writes are rejected if someone has requested the item's cancellation. See `cancelIfPossible`.
@@ -50,14 +50,17 @@ const isSameClaim = (given: string): Sql =>
 /** The condition that the item `s` still has the claim in the given row, whose alias is `g` or `p`. */
 export const IS_SAME_CLAIM = { g: isSameClaim('g'), p: isSameClaim('p') }
 
-const ITEM_AND_PREMISE = [...columns('id incarnation epoch holder claimed_at_ms is_decisive'), ...PREMISE]
+const ITEM_AND_PRECONDITION = [
+  ...columns('id incarnation epoch holder claimed_at_ms is_decisive'),
+  ...PRECONDITION,
+]
 
 /**
  * Builds a query for the items whose writes must be skipped: they were claimed again, the store has lost
- * one of their premises, or a cancellation forbids their writes. A cancellation is ignored if the item is no
+ * one of their preconditions, or a cancellation forbids their writes. A cancellation is ignored if the item is no
  * longer held, because an earlier copy of the batch has then ended it.
  *
- * Each entry of `premises` costs two primary key lookups. Returns undefined if there is nothing to check.
+ * Each entry of `preconditions` costs two primary key lookups. Returns undefined if there is nothing to check.
  */
 export function selectAhead(
   store: Store,
@@ -66,16 +69,16 @@ export function selectAhead(
   further = sql``,
 ): Sql | undefined {
   const { dialect, table } = store
-  const rows = batch.flatMap(({ guard, id, incarnation, claimedAtMs, premises, isDecisive = false }) => {
+  const rows = batch.flatMap(({ guard, id, incarnation, claimedAtMs, preconditions, isDecisive = false }) => {
     const item = [id, incarnation, guard.epoch, guard.owner, claimedAtMs, Number(isDecisive)]
-    return premises.map((premise) => [...item, ...premiseValues(premise)])
+    return preconditions.map((precondition) => [...item, ...preconditionValues(precondition)])
   })
   if (rows.length === 0) return undefined
   const mayWrite = sql`(
     select
       ${IS_SAME_CLAIM.p}
         ${further}
-        and ${hasPremise(store)}
+        and ${hasPrecondition(store)}
         and (p.is_decisive = 0 or s.held_epoch is null or ${isNotCancelled(store)})
     from ${table('work')} as s
     where s.id = p.id
@@ -83,7 +86,7 @@ export function selectAhead(
   )`
   return sql`
     select p.incarnation
-    from ${form === 'arrays' ? dialect.rowsAs('p', ITEM_AND_PREMISE, rows) : rowsOf(dialect, 'p', ITEM_AND_PREMISE, rows)}
+    from ${form === 'arrays' ? dialect.rowsAs('p', ITEM_AND_PRECONDITION, rows) : rowsOf(dialect, 'p', ITEM_AND_PRECONDITION, rows)}
     where ${mayWrite} is not true`
 }
 

@@ -16,7 +16,7 @@ import { REFUSED_CALL } from '../rows/conditions.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { type CallRow, ON_FAILURE_PATH, STAGE } from '../rows/rows.ts'
 import { type CallAuthor, IS_SAME_CLAIM, isNotCancelled } from './claim-guard.ts'
-import { hasPremise, PREMISE, type Premise, premiseValues } from './premises.ts'
+import { hasPrecondition, PRECONDITION, type Precondition, preconditionValues } from './preconditions.ts'
 import { CallRefused } from './write-call.ts'
 
 const CLAIM = columns('incarnation epoch holder claimed_at_ms')
@@ -93,7 +93,7 @@ export async function hasTransactions(
  * FOR SHARE blocks the updates that begin `onFailure` or end the job. FOR KEY SHARE would not block them.
  */
 function selectJob(store: Store, author: CallAuthor, { position }: CallRow): Sql {
-  const { id, incarnation, guard, claimedAtMs, premises } = author
+  const { id, incarnation, guard, claimedAtMs, preconditions } = author
   const isOpen = position.startsWith(ON_FAILURE_PATH)
     ? sql`s.ended_at_ms is null`
     : sql`s.phase = 'forward' and (s.held_epoch is null or ${isNotCancelled(store)})`
@@ -105,14 +105,14 @@ function selectJob(store: Store, author: CallAuthor, { position }: CallRow): Sql
       and ${IS_SAME_CLAIM.g}
       and ${isOpen}
       and ${leaseEpoch} = ${guard.leaseEpoch}
-      ${hasPremises(store, premises)}
+      ${hasPreconditions(store, preconditions)}
     ${store.dialect.forShare}`
 }
 
-/** Returns another condition for `selectJob`: the store has not lost any of the job's `premises`. */
-function hasPremises(store: Store, premises: readonly Premise[]): Sql {
-  const rows = premises.filter((premise) => premise !== 'held').map(premiseValues)
+/** Returns another condition for `selectJob`: the store has not lost any of the job's `preconditions`. */
+function hasPreconditions(store: Store, preconditions: readonly Precondition[]): Sql {
+  const rows = preconditions.filter((precondition) => precondition !== 'held').map(preconditionValues)
   if (rows.length === 0) return sql``
   return sql`
-    and not exists (select 1 from ${rowsOf(store.dialect, 'p', PREMISE, rows)} where ${hasPremise(store)} is not true)`
+    and not exists (select 1 from ${rowsOf(store.dialect, 'p', PRECONDITION, rows)} where ${hasPrecondition(store)} is not true)`
 }

@@ -17,7 +17,7 @@ import {
   isNotCancelled,
   selectAhead,
 } from './claim-guard.ts'
-import { hasServerRun, isCallVersion } from './premises.ts'
+import { hasServerRun, isCallVersion } from './preconditions.ts'
 
 /** The writes of one item within a batch. */
 export interface WorkWrites extends CallAuthor {
@@ -154,7 +154,7 @@ function batchStatement(store: Store, batch: readonly WorkWrites[], mode: BatchM
 
 function formOf(batch: readonly WorkWrites[]): Form {
   const fits = (written: WorkWrites): boolean =>
-    written.premises.length <= 1 &&
+    written.preconditions.length <= 1 &&
     [isNew, isStored].every((matches) => written.calls.filter((row) => matches(written, row)).length <= 1)
   return batch.length === 1 && batch.every(fits) ? 'plain' : 'arrays'
 }
@@ -204,11 +204,12 @@ function listOf(name: 'started' | 'ahead' | 'missed', exists: boolean): Sql {
  * True if the item's only write is its completion, and it takes at most one lookup to verify that the store
  * still has its earlier writes. Most jobs end like this, and `complete` has a cheaper statement for them.
  */
-export function isOnlyCompletion({ start, calls, change, premises, isDecisive }: WorkWrites): boolean {
-  const [premise] = premises
+export function isOnlyCompletion({ start, calls, change, preconditions, isDecisive }: WorkWrites): boolean {
+  const [precondition] = preconditions
   const isPlain =
-    premise === 'held' || (isCallVersion(premise) && premise.attempts === 0 && premise.deliveryOrder === 0)
-  const isOnlyChange = start === undefined && calls.length === 0 && premises.length === 1 && isPlain
+    precondition === 'held' ||
+    (isCallVersion(precondition) && precondition.attempts === 0 && precondition.deliveryOrder === 0)
+  const isOnlyChange = start === undefined && calls.length === 0 && preconditions.length === 1 && isPlain
   return isOnlyChange && isDecisive === true && change?.phase === 'completed' && !change.held
 }
 
@@ -228,8 +229,8 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
     COMPLETION,
     completions,
     form,
-    ({ id, incarnation, guard, claimedAtMs, change, premises: [premise] }) => {
-      const written = isCallVersion(premise) ? [premise.position, premise.stage] : [null, 0]
+    ({ id, incarnation, guard, claimedAtMs, change, preconditions: [precondition] }) => {
+      const written = isCallVersion(precondition) ? [precondition.position, precondition.stage] : [null, 0]
       const end = [change?.endedAtMs ?? null, change?.output ?? null]
       return [[incarnation, id, guard.epoch, claimedAtMs, ...end, ...written]]
     },

@@ -40,7 +40,7 @@ import {
   type WorkWrites,
   writeBatch,
 } from './journal-statements.ts'
-import type { Premise } from './premises.ts'
+import type { Precondition } from './preconditions.ts'
 
 /** One item's writes for the next commit. */
 export class PendingWrites {
@@ -81,7 +81,7 @@ export class JournalWriter {
   /** The value of `dialect.serverRun` in this item's latest batch. Undefined before its first, and if `hasServerRun` is false. */
   serverRun: number | undefined
   readonly #schedule: (writer: JournalWriter) => void
-  #premises: readonly Premise[] = ['held']
+  #preconditions: readonly Precondition[] = ['held']
   #pending: PendingWrites | undefined
   #inFlight: PendingWrites | undefined
   #rejected: { readonly error: unknown } | undefined
@@ -91,24 +91,25 @@ export class JournalWriter {
     this.#schedule = schedule
   }
 
-  /** The next commit verifies these, to detect data loss. Usually there is just the latest write. See premises.ts. */
-  get premises(): readonly Premise[] {
-    return this.#premises
+  /** The next commit verifies these, to detect data loss. Usually there is just the latest write. See preconditions.ts. */
+  get preconditions(): readonly Precondition[] {
+    return this.#preconditions
   }
 
   /**
    * Remembers a committed row, so that the next commit can detect if the store has lost it. Stops tracking
    * the older writes in `verified`, because this commit has confirmed that the store has them.
    */
-  wrote(row: CallRow, verified: readonly Premise[]): void {
-    const replaced = new Set<Premise>([...verified, row])
-    this.#premises = this.#premises.filter((premise) => !replaced.has(premise))
+  wrote(row: CallRow, verified: readonly Precondition[]): void {
+    const replaced = new Set<Precondition>([...verified, row])
+    this.#preconditions = this.#preconditions.filter((precondition) => !replaced.has(precondition))
     this.dependOn([row])
   }
 
-  /** Makes the later writes fail if the store has lost any of `premises`. */
-  dependOn(premises: readonly Premise[]): void {
-    if (premises.length > 0) this.#premises = [...this.#premises.filter((one) => one !== 'held'), ...premises]
+  /** Makes the later writes fail if the store has lost any of `preconditions`. */
+  dependOn(preconditions: readonly Precondition[]): void {
+    if (preconditions.length > 0)
+      this.#preconditions = [...this.#preconditions.filter((one) => one !== 'held'), ...preconditions]
   }
 
   /** Returns the pending writes. Everything added in the same turn of the event loop commits together. */
@@ -220,14 +221,14 @@ const LOCKED_ATTEMPTS_MAX = 15
 interface Sent {
   readonly writer: JournalWriter
   readonly writes: PendingWrites
-  readonly premises: readonly Premise[]
+  readonly preconditions: readonly Precondition[]
 }
 
 /** The item was not started, because an item with the same id already exists. */
 export class AlreadyStarted extends Error {}
 
 /**
- * The item was claimed again since this run loaded it, or the store has lost one of its premises. The
+ * The item was claimed again since this run loaded it, or the store has lost one of its preconditions. The
  * item must therefore be loaded again.
  */
 export class AheadOfStore extends Error {
@@ -366,7 +367,7 @@ export class Journal {
       this.#waiting.delete(writer)
       const writes = writer.send()
       if (writes !== undefined)
-        batch.push({ writer, writes, premises: writes.start === undefined ? writer.premises : [] })
+        batch.push({ writer, writes, preconditions: writes.start === undefined ? writer.preconditions : [] })
     }
     return batch
   }
@@ -401,10 +402,10 @@ export class Journal {
     } else this.#end(sent, refusal)
   }
 
-  #end({ writer, writes, premises }: Sent, error: unknown): void {
+  #end({ writer, writes, preconditions }: Sent, error: unknown): void {
     const rejected = error === undefined ? undefined : { error }
     const last = [...writes.calls.values()].at(-1)
-    if (rejected === undefined && last !== undefined) writer.wrote(last, premises)
+    if (rejected === undefined && last !== undefined) writer.wrote(last, preconditions)
     if (writer.sent(rejected)) this.#waiting.add(writer)
   }
 
@@ -522,10 +523,10 @@ export class Journal {
   }
 }
 
-function writesOf({ writer: { author }, writes, premises }: Sent): WorkWrites {
+function writesOf({ writer: { author }, writes, preconditions }: Sent): WorkWrites {
   return {
     ...author,
-    premises,
+    preconditions,
     isDecisive: writes.ifCancelled !== undefined,
     start: writes.start,
     change: writes.change,

@@ -39,15 +39,15 @@ export async function commitWithRow(
   }
   // `writeCall` checks that the store still has these earlier writes. Get the list before the transaction
   // begins, because later writes might not be visible in the transaction.
-  const { premises } = run.writer
+  const { preconditions } = run.writer
   try {
     const written = await run.env.store.transaction(async (tx) => {
       const row = await work(tx)
       const write = row.kind === 'job-transaction' ? writeJobTransaction : writeCall
-      await write(tx, { ...run.writer.author, premises }, row)
+      await write(tx, { ...run.writer.author, preconditions }, row)
       return row
     }, options)
-    run.writer.wrote(written, premises)
+    run.writer.wrote(written, preconditions)
     return written
   } catch (error) {
     // If the conflicting row is missing, the store has lost it, and the run is stale too.

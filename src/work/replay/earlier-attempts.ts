@@ -4,7 +4,12 @@
  */
 
 import { linkSignals } from '../../core/time/abort.ts'
-import { type Attempt, type AttemptBasis, forgetAttempt, lateAttempts } from '../attempts/late-attempts.ts'
+import {
+  type Attempt,
+  type AttemptDependencies,
+  forgetAttempt,
+  lateAttempts,
+} from '../attempts/late-attempts.ts'
 import { hasTransactions } from '../journal/job-transactions.ts'
 import { adoptReport } from '../journal/progress.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
@@ -28,16 +33,16 @@ export class EarlierAttempts {
     return this.#succeeded() !== undefined
   }
 
-  /** Returns the result of a late success, at most once. Discards each success whose basis the store has lost. */
+  /** Returns the result of a late success, at most once. Discards each success whose dependencies the store has lost. */
   async takeSuccess(): Promise<{ readonly value: unknown } | undefined> {
     for (let attempt = this.#succeeded(); attempt !== undefined; attempt = this.#succeeded()) {
-      const { key, limitAtMs, running, basis, success } = attempt
-      const isValid = this.#hasSameOutcomes(attempt) && (await this.#hasSurvived(basis))
+      const { key, limitAtMs, running, dependencies, success } = attempt
+      const isValid = this.#hasSameOutcomes(attempt) && (await this.#hasSurvived(dependencies))
       forgetAttempt(attempt)
       if (!isValid) continue
       adoptReport(this.#run, attempt.calls)
       const { attempts, calls } = this.#run
-      attempts.open.track({ key, calls, limitAtMs, running, basis, success, call: this.#call })
+      attempts.open.track({ key, calls, limitAtMs, running, dependencies, success, call: this.#call })
       return success
     }
     return undefined
@@ -58,7 +63,7 @@ export class EarlierAttempts {
       })
   }
 
-  async #hasSurvived({ input, transactions, serverRun }: AttemptBasis): Promise<boolean> {
+  async #hasSurvived({ input, transactions, serverRun }: AttemptDependencies): Promise<boolean> {
     const run = this.#run
     if (input !== run.row.input || (serverRun !== undefined && serverRun !== (await run.serverRun())))
       return false

@@ -10,7 +10,7 @@ import { runningAttempt } from '../../primitives/callback/running-attempt.ts'
 import { isPlausibleEpoch } from '../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../store/store.ts'
 import { untilVisible } from '../../store/transaction/citus-visibility.ts'
-import { type Attempt, type AttemptBasis, attemptKey } from '../attempts/late-attempts.ts'
+import { type Attempt, type AttemptDependencies, attemptKey } from '../attempts/late-attempts.ts'
 import {
   isFinal,
   isNotApplied,
@@ -123,7 +123,7 @@ export async function attemptWithRetries<T>(
 
 /** Makes the write that records a participant's success fail, if a failover may have lost the participant's commit. */
 function succeeded<T>(run: WorkRun, { position }: CallRow, value: T): RetryLoopResult<T> {
-  const serverRun = run.attempts.open.get(position)?.basis.serverRun
+  const serverRun = run.attempts.open.get(position)?.dependencies.serverRun
   if (serverRun !== undefined) run.writer.dependOn([{ serverRun }])
   return { kind: 'done', value }
 }
@@ -142,7 +142,7 @@ function mayCallParticipant(run: WorkRun, call: CallRow, limits: RetryLimits): b
 }
 
 /** Call it inside the attempt, before the attempt's code. */
-function basisOf(run: WorkRun, call: CallRow, limits: RetryLimits): AttemptBasis {
+function dependenciesOf(run: WorkRun, call: CallRow, limits: RetryLimits): AttemptDependencies {
   const serverRun = mayCallParticipant(run, call, limits) ? run.writer.serverRun : undefined
   const isRemote = hasBarrier(run, call, limits)
   const attempt = runningAttempt.get()
@@ -299,7 +299,7 @@ async function attemptInTurn<T>(
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
         const limitAtMs = store.clock.monotonic() + timeoutMs
-        const basis = basisOf(run, call, limits)
+        const dependencies = dependenciesOf(run, call, limits)
         const running = (async () => work(attempt, supervisor))()
         current = {
           key: attemptKey(context.idempotencyKey, call),
@@ -307,7 +307,7 @@ async function attemptInTurn<T>(
           calls: run.calls,
           limitAtMs,
           running,
-          basis,
+          dependencies,
         }
         run.attempts.open.track(current)
         return running

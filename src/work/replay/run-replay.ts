@@ -122,7 +122,7 @@ export class RunReplay {
    * in order with other events.
    */
   accept(signals: readonly Signal[]): void {
-    // A signal that was marked as read is older than the claim, which is a premise already.
+    // A signal that was marked as read is older than the claim, which is a precondition already.
     this.#run.writer.dependOn(this.mailbox.put(signals).filter(({ isUnread }) => isUnread))
     for (const { name, sentAtMs } of signals) {
       if (name !== CANCEL) continue

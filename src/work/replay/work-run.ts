@@ -34,7 +34,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { describePhase } from '../../participant/step.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { JournalWriter, PendingWrites } from '../journal/journal.ts'
-import { hasServerRun } from '../journal/premises.ts'
+import { hasServerRun } from '../journal/preconditions.ts'
 import { repeatReport } from '../journal/progress.ts'
 import { offerToOtherRunners, replayDelayMs } from '../rows/mismatches.ts'
 import {

@@ -3,7 +3,7 @@
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { SignalPremise } from '../journal/premises.ts'
+import type { SignalPrecondition } from '../journal/preconditions.ts'
 import type { CompensationCause } from '../replay/cancellation.ts'
 import { neverAborted } from '../replay/compensate.ts'
 import { retryStatement } from '../replay/retry-statement.ts'
@@ -122,7 +122,7 @@ interface ChildRow extends Record<'pivots' | 'effects' | 'incarnation' | 'number
   readonly output: string | null
 }
 
-function proofIn({ incarnation, number, sent_at_ms }: ChildRow): SignalPremise | undefined {
+function proofIn({ incarnation, number, sent_at_ms }: ChildRow): SignalPrecondition | undefined {
   if (number === null) return undefined
   return { incarnation: Number(incarnation), number: Number(number), sentAtMs: Number(sent_at_ms) }
 }

@@ -166,7 +166,7 @@ export async function withRow(
  */
 function close(run: WorkRun, refused: CallRow): Promise<CallRow> {
   return retryStatement(run, 'find out how a transaction ended', async () => {
-    const author = { ...run.writer.author, premises: run.writer.premises }
+    const author = { ...run.writer.author, preconditions: run.writer.preconditions }
     const outcome = await run.env.store
       .transaction((tx) => writeCall(tx, author, refused), { urgent: true })
       .catch(refusalOf)

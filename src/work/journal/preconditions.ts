@@ -1,13 +1,13 @@
 /**
  * A run acts on what it remembers, but a failover or a restore can make the store forget it. Each write of a run
- * therefore names its *premises*, and is rejected if the store no longer has one of them. The item is then loaded
+ * therefore names its *preconditions*, and is rejected if the store no longer has one of them. The item is then loaded
  * again. Every effect waits for a write, so no effect begins because of a commit that was already lost.
  *
  * A store loses only its latest commits, so a commit that has survived proves that all earlier ones have too. Once a
- * write has verified the premises and stored a call's row, that row replaces them. A run therefore usually has a
- * single premise.
+ * write has verified the preconditions and stored a call's row, that row replaces them. A run therefore usually has a
+ * single precondition.
  *
- * A later run can repeat a lost call, which gives it the same row. Premises therefore only hold within one claim, and
+ * A later run can repeat a lost call, which gives it the same row. Preconditions therefore only hold within one claim, and
  * each write also checks the claim's time. See `CallAuthor`.
  */
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
@@ -16,21 +16,21 @@ import { columns } from '../rows/columns.ts'
 import type { CallRow } from '../rows/rows.ts'
 import type { Signal } from '../rows/signals.ts'
 
-export type Premise =
-  /** The item is assigned to its runner. Every other premise implies this one. */
+export type Precondition =
+  /** The item is assigned to its runner. Every other precondition implies this one. */
   | 'held'
   /** The run has written this version of a call's row. */
   | CallVersion
   /** The run has read this signal. Its time tells it apart from a later signal with the same number. */
-  | SignalPremise
+  | SignalPrecondition
   /** The server has not restarted or failed over, so a participant's commit in the same database still exists. */
   | { readonly serverRun: number }
 
 type CallVersion = Pick<CallRow, 'position' | 'stage' | 'attempts' | 'deliveryOrder'>
-export type SignalPremise = Pick<Signal, 'incarnation' | 'number' | 'sentAtMs'>
+export type SignalPrecondition = Pick<Signal, 'incarnation' | 'number' | 'sentAtMs'>
 
-export function isCallVersion(premise: Premise | undefined): premise is CallVersion {
-  return typeof premise === 'object' && 'position' in premise
+export function isCallVersion(precondition: Precondition | undefined): precondition is CallVersion {
+  return typeof precondition === 'object' && 'position' in precondition
 }
 
 /** False for SQLite, which has no server, and for Citus, where a statement can run on any of several servers. */
@@ -38,22 +38,22 @@ export function hasServerRun({ dialect, schemaCheck }: Store): boolean {
   return !dialect.singleWriter && schemaCheck.hasCitus !== true
 }
 
-export const PREMISE = columns(
+export const PRECONDITION = columns(
   'position stage attempts delivery_order signal_incarnation signal_number sent_at_ms server_run',
 )
 
-/** Returns the values for the columns in `PREMISE`. A column that the premise does not use is null. */
-export function premiseValues(premise: Premise): SqlValue[] {
-  const given: Partial<CallVersion & SignalPremise & { serverRun: number }> =
-    premise === 'held' ? {} : premise
+/** Returns the values for the columns in `PRECONDITION`. A column that the precondition does not use is null. */
+export function preconditionValues(precondition: Precondition): SqlValue[] {
+  const given: Partial<CallVersion & SignalPrecondition & { serverRun: number }> =
+    precondition === 'held' ? {} : precondition
   const { position, stage, attempts, deliveryOrder, incarnation, number, sentAtMs, serverRun } = given
   return [position, stage, attempts, deliveryOrder, incarnation, number, sentAtMs, serverRun].map(
     (value) => value ?? null,
   )
 }
 
-/** Returns the condition that the store still has the premise `p` of the item `s`. It needs at most one lookup. */
-export function hasPremise({ table, dialect }: Store): Sql {
+/** Returns the condition that the store still has the precondition `p` of the item `s`. It needs at most one lookup. */
+export function hasPrecondition({ table, dialect }: Store): Sql {
   const hasCall = sql`(
     select (c.stage, c.attempts, c.delivery_order) >= (p.stage, p.attempts, p.delivery_order)
     from ${table('work_call')} as c
