@@ -303,6 +303,12 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     },
     { retry: patient, retentionMs },
   )
+  /** It comes in backlogs, and is short enough to be prefetched. */
+  const letter = hf.job(
+    'letter',
+    (id: string, job) => job.transaction('write', (tx) => note(tx, 'letters', id)),
+    { retry: patient, retentionMs },
+  )
   const sagas = {
     checkout: hf.saga('checkout', runProgram, { retentionMs }),
     job: hf.saga('job', runProgram, {
@@ -336,6 +342,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       sagas.job,
       child,
       receipt,
+      letter,
       replies,
       consumer('billing', 'billing', retry),
       consumer(version.mailConsumer, 'mail', patient),
@@ -370,6 +377,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     worker,
     encoder,
     encode,
+    letter,
     sagas,
     participant,
     place,

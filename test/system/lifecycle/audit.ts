@@ -47,6 +47,7 @@ export function audit(outcome: Outcome): Violation[] {
       )
     }),
     ...['mailing', 'sweep'].flatMap((name) => about(name, [...ticks(name, only(name))])),
+    ...about('letters', [...letters(only('letters'))]),
     ...overtakenEvents(outcome),
   ]
 }
@@ -58,6 +59,14 @@ function* duplicates(record: OrderRecord, { effects }: Outcome): Generator<Findi
     const runs = 1 + record.acceptedRepeats.filter((accepted) => accepted === step).length
     if (!new RegExp(`^((do compensate )*(do (confirm )?)?){1,${runs}}$`).test(phases))
       yield ['no effect happens twice', `the effects of "${step}" are: ${phases}`]
+  }
+}
+
+function* letters({ ledger, effects }: Outcome): Generator<Finding> {
+  for (const id of ledger.letters) {
+    const count = effects.filter(({ step }) => step === id).length
+    if (count === 0) yield ['accepted work takes effect', `${id} was not written`]
+    if (count > 1) yield ['no effect happens twice', `${id} was written ${count} times`]
   }
 }
 

@@ -96,6 +96,8 @@ export class Ledger {
   readonly violations: Violation[] = []
   /** Counts the operator's actions on sagas. One that has begun may have committed before its order records it. */
   readonly sagaActions = { begun: 0, recorded: 0 }
+  /** The ids of the short jobs that were started in backlogs. */
+  readonly letters: string[] = []
   readonly situations = new Set<Situation>()
 
   constructor(now: () => number) {

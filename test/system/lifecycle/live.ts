@@ -86,9 +86,11 @@ class Year {
       case 'finish deploy':
         return underLoad(production.finishDeploy())
       case 'restart':
+        await this.#startBacklog(event.number)
         return underLoad(this.#restart(production.workersOf(event.service), event.times))
       case 'kill':
         await customers()
+        await this.#startBacklog(event.number)
         ledger.situations.add('a worker is killed')
         ledger.crashes.push(ledger.now())
         return production.replace([dice.pick(production.workersOf(event.service))])
@@ -136,6 +138,18 @@ class Year {
     await Promise.all([this.#restart([dice.pick(production.workers)], 1), customers()])
     await production.database.query('vacuum analyze')
     await checkRetention(production)
+  }
+
+  /** Gives the workers time to begin it, so that the next stop or kill finds prefetched jobs. */
+  async #startBacklog(event: number): Promise<void> {
+    const { shop, ledger } = this.#production
+    const ids = Array.from({ length: 150 }, (_, n) => `letter-${event}-${n}`)
+    await shop.letter.startMany(
+      shop.hf,
+      ids.map((id) => ({ id, input: id })),
+    )
+    ledger.letters.push(...ids)
+    await sleep(300)
   }
 
   async #restart(workers: Production['workers'], times: number): Promise<void> {

@@ -145,6 +145,10 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     },
     { debounce: { key: (event) => event.key, periodMs: 200, maxDelayMs: 1_000 } },
   )
+  /** It comes in backlogs, and is short enough to be prefetched. */
+  const letter = hf.job('letter', (id: string, job) =>
+    job.transaction('letter', (tx) => write(tx, id, 'letter')),
+  )
   const report = hf.job('report', (tick: Date, job) => {
     noteOutside(tick.toISOString(), 'tick', job.idempotencyKey)
     return job.transaction('tick', (tx) => write(tx, tick.toISOString(), 'tick'))
@@ -210,11 +214,12 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     bill,
     keyed,
     index,
+    letter,
     report,
     reports,
     wrap,
     pack,
     checkout,
   ]
-  return { hf, ids, dice, pause, events, index, bill, keyed, checkout, participant, work }
+  return { hf, ids, dice, pause, events, index, bill, keyed, letter, checkout, participant, work }
 }

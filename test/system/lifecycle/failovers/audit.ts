@@ -56,6 +56,14 @@ const CHECKS: readonly [Invariant, string, string][] = [
   ],
   [
     'accepted work takes effect',
+    'a job of a backlog and its transaction disagree',
+    `select coalesce(id, subject), state
+      from (select id, state from holdfast.holdfast_work where name = 'letter') as job
+      full join (select subject from effect where step = 'letter') as written on subject = id
+      where state is distinct from 'completed' or subject is null`,
+  ],
+  [
+    'accepted work takes effect',
     'a completed saga lacks its transaction',
     lacks("kind = 'checkout' and state = 'completed'", 'reserve', 'pack', 'label', 'ship'),
   ],

@@ -61,7 +61,9 @@ async function failOver(cluster: LaggingCluster, ledger: Ledger, dice: Dice, sho
   const lagMs = 50 + dice.below(dice.pick([200, 1_000, 1_000, 2_000, 1.5 * LEASE_MS]))
   const outageMs = dice.pick([0, 0, 0, 0, 500, 1.2 * LEASE_MS])
   if (!isRestore) await cluster.attachStandby()
-  await sleep(1_000 + dice.below(2_500))
+  await sleep(700 + dice.below(2_500))
+  shop.startMailing()
+  await sleep(300)
   const lostFromMs = Date.now() - 500 // a standby is always a little behind
   await (isRestore ? cluster.backUp() : cluster.lag())
   shop.announceLag()
@@ -109,6 +111,7 @@ async function startShop(cluster: LaggingCluster, ledger: Ledger, dice: Dice) {
       const [killed] = workers.splice(index, 1, startWorker(index))
       await kill(killed as Fixture<Effect>)
     },
+    startMailing: () => web.send('mailing'),
     announceLag: () => web.send('lagging'),
     takeNoMoreOrders() {
       web.send('close')

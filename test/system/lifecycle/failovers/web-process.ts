@@ -1,6 +1,6 @@
 /**
  * The web process of the failover test. It places, approves and cancels orders until its input has the line "close".
- * The line "lagging" tells it that the next failover will lose the commits that follow.
+ * The line "lagging" tells it that the next failover will lose the commits that follow, and "mailing" starts a backlog.
  */
 import { EventEmitter, once } from 'node:events'
 import { createServer } from 'node:http'
@@ -12,9 +12,11 @@ import { query, type Tx } from '../application.ts'
 import { type Deployment, noteOutside, type Order, openShop, write } from './application.ts'
 
 const ORDERS_PER_SECOND = 8
+const LETTERS = 200
 
 const deployment: Deployment = JSON.parse(process.argv[2] as string)
-const { hf, ids, dice, pause, events, index, bill, keyed, checkout, participant } = openShop(deployment)
+const { hf, ids, dice, pause, events, index, bill, keyed, letter, checkout, participant } =
+  openShop(deployment)
 const kinds = { bill, keyed, checkout }
 type Kind = keyof typeof kinds
 
@@ -114,6 +116,17 @@ async function lockChildren(): Promise<void> {
   })
 }
 
+let mailings = 0
+
+async function startMailing(): Promise<void> {
+  const mailing = `mailing-${mailings++}`
+  const letters = Array.from({ length: LETTERS }, (_, n) => `${mailing} ${n}`).map((id) => ({
+    id,
+    input: id,
+  }))
+  await request('mailing', mailing, (tx) => letter.startMany(tx, letters))
+}
+
 async function repeat(work: () => Promise<void>, intervalMs: number): Promise<never> {
   for (;;) await sleep(intervalMs).then(() => patiently(work))
 }
@@ -127,6 +140,7 @@ await ids.next() // a failover that loses a counter's very first reservation rep
 noteOutside('', 'ready')
 void repeat(approveMissing, 4_000)
 void repeat(lockChildren, 100)
+input.on('mailing', startMailing)
 
 let isOpen = true
 input.once('close', () => {
