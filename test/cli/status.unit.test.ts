@@ -19,6 +19,7 @@ const quiet: Status = {
   failures: [],
   blockers: [],
   paused: [],
+  pausedSchedules: [],
   twoPhase: [],
   prepared: { count: 0, oldestAgeMs: 0 },
   unattended: [],
@@ -113,6 +114,7 @@ const busy: Status = {
   ],
   blockers: [],
   paused: [],
+  pausedSchedules: [],
   twoPhase: [{ log: 'default', open: 1, lost: 0, oldestAgeMs: 4_000 }],
   prepared: { count: 2, oldestAgeMs: 61_000 },
   unattended: [

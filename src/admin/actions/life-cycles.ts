@@ -1,4 +1,4 @@
-/** The actions that rename, remove and take over consumers, and that run, pause and retire schedules. */
+/** The actions that rename, remove and take over consumers, and that run and retire schedules. */
 
 import { plural } from '../../core/text/plural.ts'
 import { shellWord } from '../../core/text/shell-word.ts'
@@ -212,17 +212,6 @@ export function schedulesToRun({ store }: Context, name: string): Targets {
   return oneByOne(
     async () => (await readScheduleRows(store, [name])).map(() => [name, '']),
     async () => (await store.execute(request)) === 1,
-  )
-}
-
-/** Returns the targets that pause the schedule on behalf of `actor`, or resume it if `actor` is null. */
-export function schedulesToPause({ store }: Context, name: string, actor: string | null): Targets {
-  const table = store.table('work_schedule')
-  const applies = sql`name = ${name} and paused_by is ${sql.raw(actor === null ? 'not null' : 'null')}`
-  return oneByOne(
-    async () =>
-      (await store.read(sql`select 1 as found from ${table} where ${applies}`)).map(() => [name, '']),
-    async () => (await store.execute(sql`update ${table} set paused_by = ${actor} where ${applies}`)) === 1,
   )
 }
 

@@ -41,12 +41,12 @@ import {
   consumersToRename,
   consumersToTakeOver,
   namesToRelease,
-  schedulesToPause,
   schedulesToRetire,
   schedulesToRun,
 } from './life-cycles.ts'
 import { sendSignal } from './named-work.ts'
-import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
+import { schedulesToPause, schedulesToResume, workersToPause } from './pauses.ts'
+import { failingMessages, fences, openDecisions, sessions } from './waits.ts'
 import { previewCancel, previewSignal, previewWork } from './work-previews.ts'
 
 export function targetsOf(context: Context, request: ActionRequest, actor: string): Targets {
@@ -56,9 +56,9 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
     case 'messages.give-up':
       return failingMessages(context, 'give-up', fieldsOf(request.filter))
     case 'workers.pause':
-      return workers(context, fieldsOf(request.filter), actor)
+      return workersToPause(context, fieldsOf(request.filter), actor)
     case 'workers.resume':
-      return workers(context, fieldsOf(request.filter), null)
+      return workersToPause(context, fieldsOf(request.filter), null)
     case 'consumers.remove':
       return consumersToRemove(context, request.filter, {
         force: request.force === true,
@@ -75,7 +75,7 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
     case 'schedules.pause':
       return schedulesToPause(context, request.filter.name, actor)
     case 'schedules.resume':
-      return schedulesToPause(context, request.filter.name, null)
+      return schedulesToResume(context, request.filter.name)
     case 'schedules.retire':
       return schedulesToRetire(context, request.filter.name)
     case 'sessions.end':

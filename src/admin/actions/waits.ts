@@ -1,6 +1,6 @@
 /**
- * The actions that unblock or pause work. They apply to failing messages, workers, blocking database
- * sessions, fences and the decisions of two-phase commits.
+ * The actions that unblock work. They apply to failing messages, blocking database sessions, fences and the
+ * decisions of two-phase commits.
  */
 
 import { parseError } from '../../core/error-record.ts'
@@ -8,7 +8,6 @@ import { ascendingUuid } from '../../core/text/uuid.ts'
 import { outboxOf } from '../../messaging/dead-letters/source.ts'
 import { wakeRelays } from '../../messaging/local-relays.ts'
 import { deleteFence, findFence } from '../../primitives/fence/stored-fences.ts'
-import { pauseScope, resumeScope } from '../../primitives/lease/pause.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { findLogId, markFinished } from '../../two-phase/decision-log.ts'
@@ -18,7 +17,6 @@ import { COUNT_MAX, type Context } from '../paging/reader.ts'
 import { readBlockers, TRANSACTION_OF_SESSION, WAITS_FOR_STANDBY } from '../queries/database.ts'
 import { listMessages, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
-import { readWorkers } from '../queries/workers.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 
 /** Builds the targets of an action that changes one item at a time. `change` returns false to skip the item. */
@@ -131,34 +129,6 @@ async function changeBlocked(
   )
   wakeRelays(store, name)
   return isChanged
-}
-
-/** Returns the targets that pause workers on behalf of `actor`, or resume them if `actor` is null. */
-export function workers(
-  { store, read }: Context,
-  { ids, name }: { readonly ids?: readonly string[]; readonly name?: string },
-  actor: string | null,
-): Targets {
-  const targets = oneByOne(
-    async () =>
-      ((await read(readWorkers)) ?? [])
-        .filter(
-          (worker) =>
-            (ids?.includes(worker.id) ?? true) &&
-            [worker.name, ...worker.formerNames].includes(name ?? worker.name),
-        )
-        .filter(({ pausedBy }) => (pausedBy === null) === (actor !== null))
-        .map(({ id }) => [id, '']),
-    (id) => (actor === null ? resumeScope(store, id) : pauseScope(store, id, actor)),
-  )
-  const labels = async () =>
-    new Map(
-      (await read(readWorkers))?.map(({ id, name, topic }) => [
-        id,
-        topic === null ? name : `${name} of ${topic}`,
-      ]),
-    )
-  return { ...targets, labels }
 }
 
 /**

@@ -3,7 +3,7 @@ import type { Lag } from './lag.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
-import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
+import type { BlockingSession, DatabaseView, FailureGroup, PausedSchedule, WorkerView } from './work.ts'
 import type { ListedWork } from './work-items.ts'
 
 export interface Overview extends DeliveryOverview {
@@ -19,6 +19,8 @@ export interface Overview extends DeliveryOverview {
   readonly hasBrokerConsumers: boolean
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
+  /** The paused schedules of `hf.cron` that start a job or a saga. Those that run a function are in `paused`. */
+  readonly pausedSchedules: readonly PausedSchedule[]
   /**
    * The numbers of jobs and sagas that are being retried or are stuck. `compensating` is the part of `retrying`
    * whose failed call is a compensation. `Admin.kinds` has all states.

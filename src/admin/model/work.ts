@@ -122,6 +122,15 @@ export interface ScheduleView {
   readonly lagMs: number
   /** True if an operator has paused the schedule, or its kind. */
   readonly isPaused: boolean
+  /** The operator who has paused the schedule. Null if it only waits for the paused job or saga that it starts. */
+  readonly pausedBy: string | null
+  /** True if a running worker declares the schedule, so that it cannot be retired. */
+  readonly isInUse: boolean
+}
+
+export interface PausedSchedule {
+  readonly name: string
+  readonly pausedBy: string
 }
 
 /**

@@ -7,9 +7,9 @@ import { sql } from '../../store/sql/sql.ts'
 import { inIndex } from '../../work/rows/conditions.ts'
 import { scopeOf } from '../../work/rows/rows.ts'
 import { isInFlight } from '../../work/rows/states.ts'
-import type { ScheduleView, Warning } from '../model.ts'
+import type { Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
-import { readWatchedSchedules } from './schedules.ts'
+import { readWatchedSchedules, type WatchedSchedule } from './schedules.ts'
 import { describeWaits, NOT_DETERMINISTIC, waitsOf } from './work-summaries.ts'
 import { readTypes } from './work-types.ts'
 
@@ -93,7 +93,7 @@ async function findInterrupted(reader: BoundedReader): Promise<Delay[]> {
 }
 
 function describeOverdue(
-  { name, kind, isDeclared, lagMs, isPaused, last }: ScheduleView,
+  { name, kind, isDeclared, lagMs, isPaused, last }: WatchedSchedule,
   drained: readonly string[],
 ): Delay {
   const isOpen = last !== null && isInFlight(last.state)

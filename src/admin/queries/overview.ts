@@ -10,6 +10,7 @@ import { readFailures } from './failures.ts'
 import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
+import { readPausedSchedules } from './schedules.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
 import { readUses, usesOrAll } from './uses.ts'
@@ -112,6 +113,7 @@ async function readFigures(read: ReadPart) {
     ...(await readBacklogs(read)),
     blockers: (await read(listBlockers, 'sessions')) ?? [],
     paused: workers.filter(({ pausedBy }) => pausedBy !== null),
+    pausedSchedules: (await read(readPausedSchedules, 'work')) ?? [],
     hasBrokerConsumers: workers.some(({ usesBroker }) => usesBroker),
     failing: await read(countFailing, 'work'),
     lags: await readLags(read),

@@ -1,29 +1,82 @@
 import { sql } from '../../store/sql/sql.ts'
 import { IS_ARMED } from '../../work/rows/conditions.ts'
-import { parseRunId, type ScheduleRow, selectSchedules } from '../../work/schedules/schedule-rows.ts'
+import { scopeOf } from '../../work/rows/rows.ts'
+import {
+  liveRunners,
+  parseRunId,
+  readScheduleRows,
+  type ScheduleRow,
+  selectSchedules,
+} from '../../work/schedules/schedule-rows.ts'
 import { nextTick } from '../../work/schedules/ticks.ts'
-import type { ScheduleQuery, ScheduleView } from '../model.ts'
+import type { PausedSchedule, ScheduleQuery, ScheduleView, WorkerView } from '../model.ts'
 import { findKeys, keyRows } from '../paging/groups.ts'
 import { allOf, type BoundedReader } from '../paging/reader.ts'
+import { readWorkers } from './workers.ts'
 
 const DECLARED_MAX = 1_000
 
+export type WatchedSchedule = Omit<ScheduleView, 'isInUse'>
+
 export async function listSchedules(
-  { store }: BoundedReader,
+  reader: BoundedReader,
   { kind, after, limit }: ScheduleQuery & { readonly limit: number },
 ): Promise<ScheduleView[]> {
+  const { store } = reader
   const where = allOf(
     kind !== undefined && sql`work_name = ${kind}`,
     after !== undefined && sql`name > ${after}`,
   )
-  return (await selectSchedules(store, sql`${where} order by name limit ${limit}`)).map(toView)
+  const rows = await selectSchedules(store, sql`${where} order by name limit ${limit}`)
+  const kinds = await readWorkers(reader)
+  const live = await liveRunners(
+    store,
+    rows.flatMap(({ runners }) => runners),
+  )
+  return rows.map((row) => ({
+    ...withKind(row, kinds).schedule,
+    isInUse: row.runners.some((runner) => live.includes(runner)),
+  }))
+}
+
+/** Returns a schedule and the kind of work that it starts, as far as they exist. */
+export async function readSchedule(reader: BoundedReader, name: string) {
+  const [row] = await readScheduleRows(reader.store, [name])
+  return row === undefined
+    ? { schedule: undefined, kind: undefined }
+    : withKind(row, await readWorkers(reader))
+}
+
+/** If a schedule runs a function, the pause of its kind is its own. See actions/pauses.ts. */
+function withKind(row: ScheduleRow, kinds: readonly WorkerView[]) {
+  const kind = kinds.find(({ id }) => id === scopeOf(row.workName))
+  return { kind, schedule: toView(kind?.type === 'schedule' ? { ...row, pausedBy: kind.pausedBy } : row) }
+}
+
+/** Leaves out the schedules that were set at run time, because no index finds the paused ones among them. */
+export async function readPausedSchedules({ store }: BoundedReader): Promise<PausedSchedule[]> {
+  const rows = await store.read<{ name: string; paused_by: string }>(sql`
+    select name, paused_by
+    from ${store.table('work_schedule')} as c
+    where is_declared = 1
+      and paused_by is not null
+      and not exists (
+        select 1
+        from ${store.table('work_runner')} as r
+        where r.name = c.work_name
+          and r.owner = ''
+          and r.kind = 'schedule'
+      )
+    order by name
+    limit ${DECLARED_MAX}`)
+  return rows.map(({ name, paused_by }) => ({ name, pausedBy: paused_by }))
 }
 
 /**
  * Returns the schedules whose lag is reported: all that are declared with `hf.cron`, and, of those created at
  * run time, the one that is due first for each kind. Individually paused schedules are left out.
  */
-export async function readWatchedSchedules(reader: BoundedReader): Promise<ScheduleView[]> {
+export async function readWatchedSchedules(reader: BoundedReader): Promise<WatchedSchedule[]> {
   const { store } = reader
   const declared = await selectSchedules(
     store,
@@ -64,7 +117,7 @@ function toView({
   isPaused,
   isDeclared,
   ...row
-}: ScheduleRow): ScheduleView {
+}: ScheduleRow): WatchedSchedule {
   const nextAtMs = nextTickMs(cron, timezone, row.lastTickMs)
   return {
     name,
@@ -76,5 +129,6 @@ function toView({
     nextAtMs,
     lagMs: Math.max(0, row.nowMs - Math.min(nextAtMs ?? Infinity, row.requestedAtMs ?? Infinity)),
     isPaused,
+    pausedBy: row.pausedBy,
   }
 }

@@ -11,6 +11,7 @@ import type {
   Lag,
   OutboxView,
   ParkedView,
+  PausedSchedule,
   WorkerView,
 } from '../model.ts'
 import { exactReader } from '../paging/reader.ts'
@@ -19,6 +20,7 @@ import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { groupFailures } from './failures.ts'
 import { readKinds } from './kinds.ts'
 import { readLags } from './lag.ts'
+import { readPausedSchedules } from './schedules.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 import { unlessDropped } from './unless-dropped.ts'
@@ -46,6 +48,7 @@ export interface Status {
   readonly failures: readonly FailureGroup[]
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
+  readonly pausedSchedules: readonly PausedSchedule[]
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
@@ -73,6 +76,7 @@ export async function readStatus(store: Store): Promise<Status> {
     ].sort((a, b) => b.count.value - a.count.value),
     blockers: await listBlockers(reader),
     paused: (await part(() => readWorkers(reader))).filter(({ pausedBy }) => pausedBy !== null),
+    pausedSchedules: await part(() => readPausedSchedules(reader)),
     twoPhase: await part(() => readTwoPhase(store)),
     prepared: await readPrepared(store),
     unattended: await readUnattended(store),

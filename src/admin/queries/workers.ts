@@ -24,6 +24,13 @@ export async function readWorkers({ store, nowMs }: BoundedReader): Promise<Work
   const runnerProcesses = sql`
     select count(*)
     from ${liveRunnersFrom(store)} and r.name = substr(scopes.id, 6) and scopes.id like 'work/%'`
+  // A schedule that runs a function is also a kind of work, and has one pause. See actions/pauses.ts.
+  const pauseOfSchedule = sql`
+    select c.paused_by
+    from ${store.table('work_schedule')} as c
+    where scopes.kind = 'schedule'
+      and c.name = substr(scopes.id, 6)
+      and c.work_name = c.name`
   const rows = await store.read<{
     id: string
     processes: unknown
@@ -34,7 +41,10 @@ export async function readWorkers({ store, nowMs }: BoundedReader): Promise<Work
     select
       id,
       (${consumerProcesses}) + (${runnerProcesses}) as processes,
-      (select owner from ${lease} where scope = ${PAUSED} and name = id) as paused_by,
+      coalesce(
+        (select owner from ${lease} where scope = ${PAUSED} and name = id),
+        (${pauseOfSchedule})
+      ) as paused_by,
       kind, limits
     from (
       select distinct scope as id, cast(null as text) as kind, cast(null as text) as limits

@@ -121,7 +121,7 @@ function repeatsWarning({ subject, why }: Lag, { unattended }: Status): boolean 
 }
 
 function warningsOf(status: Status): string[] {
-  const { unattended, blockers, paused } = status
+  const { unattended, blockers, paused, pausedSchedules } = status
   return [
     ...blockers.map(
       ({ id, application, state, waiters }) =>
@@ -131,6 +131,10 @@ function warningsOf(status: Status): string[] {
     ...paused.map(
       ({ id, type, name, pausedBy }) =>
         `${type === 'consumer' ? id : `the ${type} "${name}"`} is paused by ${pausedBy}; see "holdfast workers resume"`,
+    ),
+    ...pausedSchedules.map(
+      ({ name, pausedBy }) =>
+        `the schedule "${name}" is paused by ${pausedBy}; see "holdfast schedules resume"`,
     ),
     ...unattended
       .filter(({ level }) => level === 'warning')

@@ -48,6 +48,8 @@ export interface ScheduleRow extends ScheduleVersion {
   readonly requestedAtMs: number | null
   /** True if an operator has paused the schedule, or its kind of work. */
   readonly isPaused: boolean
+  /** The operator who has paused the schedule itself, or null. */
+  readonly pausedBy: string | null
   /** False if the application has set the schedule at run time. */
   readonly isDeclared: boolean
   readonly nowMs: number
@@ -57,6 +59,7 @@ interface StoredSchedule
   extends Record<'name' | 'cron' | 'timezone' | 'work_name' | 'runners' | 'run_id', string>,
     Record<'last_tick_ms' | 'requested_at_ms' | 'is_paused' | 'is_declared' | 'now_ms', unknown> {
   readonly state: WorkState | null
+  readonly paused_by: string | null
 }
 
 export function runIdOf(name: string, tick: Date): string {
@@ -126,7 +129,7 @@ export async function selectSchedules(
   const { dialect, table } = store
   const select = sql`
     select
-      name, cron, timezone, work_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared,
+      name, cron, timezone, work_name, runners, run_id, last_tick_ms, requested_at_ms, is_declared, paused_by,
       ${dialect.nowMs} as now_ms,
       (select ${currentState(store)} from ${table('work')} as s where id = c.run_id) as state,
       case
@@ -146,6 +149,7 @@ export async function selectSchedules(
     run: row.state === null ? null : { id: row.run_id, state: row.state },
     requestedAtMs: row.requested_at_ms === null ? null : Number(row.requested_at_ms),
     isPaused: Number(row.is_paused) === 1,
+    pausedBy: row.paused_by,
     isDeclared: Number(row.is_declared) === 1,
     nowMs: Number(row.now_ms),
   }))

@@ -86,6 +86,14 @@ export function OverviewScreen({ read }: { read: Read<Overview> }) {
                 <ActionButton action="workers.resume" filter={{ ids: [id] }} />
               </div>
             ))}
+            {overview.pausedSchedules.map(({ name, pausedBy }) => (
+              <div key={name} class="notice warn">
+                <p>
+                  The schedule “{name}” was paused by {pausedBy}.
+                </p>
+                <ActionButton action="schedules.resume" filter={{ name }} />
+              </div>
+            ))}
             {overview.warnings.map((warning) => (
               <Notice key={warning.kind + warning.subject} warning={warning} />
             ))}

@@ -59,24 +59,25 @@ export function ScheduleTable({ schedules }: { schedules: readonly ScheduleView[
             ),
         },
         { title: 'Next run', kind: 'number', cell: nextRun },
-        {
-          title: 'Action',
-          kind: 'action',
-          cell: ({ name, isPaused }) => (
-            <>
-              <ActionButton action="schedules.retire" filter={{ name }} />{' '}
-              <ActionButton action={isPaused ? 'schedules.resume' : 'schedules.pause'} filter={{ name }} />{' '}
-              <ActionButton action="schedules.run" filter={{ name }} />
-            </>
-          ),
-        },
+        { title: 'Action', kind: 'action', cell: buttonsOf },
       ]}
     />
   )
 }
 
-function nextRun({ nextAtMs, lagMs, isPaused }: ScheduleView) {
-  if (isPaused) return <Badge tone="warn">Paused</Badge>
+function buttonsOf({ name, isInUse, isPaused, pausedBy }: ScheduleView) {
+  return (
+    <>
+      {!isInUse && <ActionButton action="schedules.retire" filter={{ name }} />}{' '}
+      <ActionButton action={pausedBy === null ? 'schedules.pause' : 'schedules.resume'} filter={{ name }} />{' '}
+      {!isPaused && <ActionButton action="schedules.run" filter={{ name }} />}
+    </>
+  )
+}
+
+function nextRun({ kind, nextAtMs, lagMs, isPaused, pausedBy }: ScheduleView) {
+  if (pausedBy !== null) return <Badge tone="warn">Paused</Badge>
+  if (isPaused) return <Badge tone="warn">Waits while {kind} is paused</Badge>
   if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {duration(lagMs)}</Badge>
   return nextAtMs !== null && <Time atMs={nextAtMs} />
 }
