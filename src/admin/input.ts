@@ -15,6 +15,7 @@ import {
 import { WORK_STATES, WORK_WAITS } from '../work/rows/states.ts'
 import { encodeWorkValue } from '../work/rows/value.ts'
 import { isReply } from '../work/saga/message-step.ts'
+import { TEXT_LENGTH_MAX } from './model/text.ts'
 import type {
   ActionName,
   ActionRequest,
@@ -25,7 +26,7 @@ import type {
 } from './model.ts'
 import type { PageRequest } from './paging/scan.ts'
 
-const name = storedName(1_000)
+const name = storedName(TEXT_LENGTH_MAX)
 const field = v.optional(name)
 const ids = v.optional(
   valueThat('a list of 1 to 10,000 ids', (list) =>
@@ -67,6 +68,7 @@ export const WORK_FILTER: EntriesOf<WorkSelection> = {
   ),
   key: field,
   cause: field,
+  needsRepair: v.optional(valueThat('true', (value) => value === true)),
   state: v.optional(oneOf(...WORK_STATES)),
   waitsFor: v.optional(oneOf(...WORK_WAITS)),
   olderThanMs,
@@ -165,7 +167,7 @@ const signalName = valueThat(
 
 const acceptRepeats = v.optional(v.array(name, 'must be a list of names of calls'))
 const acceptRisk = v.optional(flag)
-const failing = { ids, source: field, topic: field, key: field, all }
+const failing = { ...MESSAGES, state: v.optional(oneOf('parked', 'blocked')), ids, all }
 
 const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
   'messages.retry': [failing],

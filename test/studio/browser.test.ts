@@ -104,7 +104,7 @@ describe('the views of the studio', () => {
   it.each([
     ['Lag', 'analytics', 'order-10', '"orderId"'],
     ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
-    ['Needs repair', 'All 6 that match', 'order-1016', 'Timeline'],
+    ['Needs repair', 'needs repair: yes', 'order-1016', 'Timeline'],
     ['Retrying', 'All 2 that match', 'order-1022', '503'],
     ['In doubt', 'Recover all', '', ''],
     ['Conflicts', 'last-writer-wins', 'ada', 'mochi'],
@@ -143,6 +143,15 @@ describe('the views of the studio', () => {
       hang.disarm()
       await ended
     }
+  })
+
+  it('warns of an old transaction that holds locks in another database', async () => {
+    await night.store.execute('update holdfast.holdfast_two_phase set decided_at_ms = decided_at_ms - 120000')
+    await open('overview')
+    await see('1 prepared transaction with locks.')
+    using server = await listen(handlerWith())
+    await page.goto(server.url)
+    await see('0 prepared transactions with locks in this database.')
   })
 
   it('shows the causes that real libraries report', async () => {

@@ -131,7 +131,7 @@ it('the studio shows an invalid message that blocks its key, and moves it to the
   const { see, follow, act } = await openStudio(shop)
   await see(/ZodError: \$\.n: Too small/)
   await follow('order-7')
-  await act('Move to dead letters', 'Stop retrying 1 message')
+  await act('Move to dead letters', 'Move 1 message to dead letters')
   await expect.poll(shop.effects).toEqual(['2'])
 })
 
@@ -145,7 +145,7 @@ it('the studio shows why 300 sagas have run out of attempts, and retries them al
   await worker.drain({ timeoutMs: 120_000 })
   await worker.start()
   const { page, see, act } = await openStudio(shop)
-  await see(/Step "send" failed: connect ECONNREFUSED/)
+  await see(/^Connect ECONNREFUSED/)
   await see('Failed attempts up to 300')
   await expect.poll(() => page.locator('.plot canvas').count()).toBe(4)
   mailer.start()

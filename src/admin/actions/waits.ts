@@ -44,24 +44,40 @@ export function failingMessages(
     const address = parseAddress(id)
     return address && read((reader) => showMessage(reader, address))
   }
-  async function select(): Promise<Item[]> {
-    const found: (WaitingMessage | null | undefined)[] = []
-    for (const id of ids ?? []) found.push(await show(id))
-    for (const state of ids === undefined ? (['parked', 'blocked'] as const) : []) {
-      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
-      found.push(...(page?.items ?? []))
+  const { search, ...fields } = filter
+  async function find(): Promise<{ found: WaitingMessage[]; note: string | null }> {
+    const found: WaitingMessage[] = []
+    if (ids !== undefined && search === undefined) {
+      for (const id of ids) {
+        const message = await show(id)
+        if (message) found.push(message)
+      }
+      return { found, note: null }
     }
-    const matches = (message: WaitingMessage) =>
-      Object.entries(filter).every(([name, value]) => value === undefined || message[name as 'key'] === value)
-    return found.flatMap((message): Item[] =>
-      message?.reason != null && matches(message) ? [[message.id, '']] : [],
-    )
+    let note: string | null = null
+    for (const state of filter.state ? [filter.state] : (['parked', 'blocked'] as const)) {
+      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
+      found.push(...(page?.items ?? []).filter(({ id }) => ids?.includes(id) ?? true))
+      note ??= page?.note ?? null
+    }
+    return { found, note }
   }
+  const applies = (message: WaitingMessage) =>
+    message.reason !== null &&
+    message.request !== 'give-up' &&
+    Object.entries(fields).every(([name, value]) => message[name as keyof typeof fields] === value)
   return {
-    ...oneByOne(select, (id) => {
-      const address = parseAddress(id) as MessageAddress
-      return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
-    }),
+    ...oneByOne(
+      async () => [],
+      (id) => {
+        const address = parseAddress(id) as MessageAddress
+        return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
+      },
+    ),
+    async select() {
+      const { found, note } = await find()
+      return { items: found.filter(applies).map(({ id }) => [id, '']), note }
+    },
     async labels(some) {
       const labels = new Map<string, string>()
       for (const id of some) {

@@ -15,7 +15,7 @@ export interface LockFilter {
   readonly name?: string
   /** The name of the holder. Default: any. */
   readonly holder?: string
-  /** A case-sensitive substring of the lock name or the holder. Default: none. */
+  /** A substring of the lock name or the holder, in any case. Default: none. */
   readonly search?: string
 }
 

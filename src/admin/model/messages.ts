@@ -55,6 +55,10 @@ export interface FailingMessageFilter {
   readonly topic?: string
   /** The key of the message. Default: any. */
   readonly key?: string
+  /** Default: both. */
+  readonly state?: 'parked' | 'blocked'
+  /** A substring of the message id, key, error or payload. Default: none. */
+  readonly search?: string
 }
 
 /** Selects waiting messages, oldest first. Reads only about 10,000 messages: see ../queries/messages.ts. */
@@ -88,6 +92,8 @@ export interface WaitingMessage {
   readonly attempts: number
   /** The innermost cause of the last failure, in one line. */
   readonly reason: string | null
+  /** What an operator has asked for, until a worker carries it out. Otherwise null. */
+  readonly request: 'retry' | 'give-up' | null
   /** One sentence that explains why the message waits. */
   readonly why: string
 }

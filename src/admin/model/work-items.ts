@@ -29,6 +29,8 @@ export interface WorkSelection {
   readonly waitsFor?: WorkWait
   /** A value of `FailureGroup.cause`. Default: any. */
   readonly cause?: string
+  /** Selects the items of all `FailureGroup`s: those that are stuck or have failed unexpectedly. Default: any. */
+  readonly needsRepair?: true
   /** The minimum time since the start of the item. Default: any age. */
   readonly olderThanMs?: number
   /**

@@ -13,7 +13,7 @@ export interface FailureGroup {
   readonly name: string
   /** A short hash of the names and codes of the error. Filters accept it. */
   readonly cause: string
-  /** The innermost cause of the newest item, in one line. */
+  /** The innermost cause of the newest item, in one line. It names the failed call only if the group has one item. */
   readonly reason: string
   /** True if the newest item is stuck, and has therefore not ended. */
   readonly isStuck: boolean

@@ -7,6 +7,7 @@
  * guess a secret from the results or the response time.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
+import { matchesSearch } from '../model/text.ts'
 import type { Page } from '../model.ts'
 import { CONTENT_BYTES_MAX, redactText, TOO_LARGE, toContent } from './content.ts'
 import { allOf, type BoundedReader, bytewise } from './reader.ts'
@@ -182,11 +183,11 @@ async function searchWindow(
   if (scan.ranges.length === 0) return { matches: [], end: undefined, skipped: 0 }
   const { text, kind } = search
   const rows = await reader.store.read<WindowRow>(selectWindow(reader, scan, search, after))
-  const needle = text.toLowerCase()
-  const has = (within: string | null) => within?.toLowerCase().includes(needle)
+  const has = (within: string | null) => matchesSearch(text, within)
+  const isHere = isSearchedHere(reader, text)
   const isMatch = ({ is_match, words, headline, origin, body }: WindowRow) =>
     Number(is_match) === 1 ||
-    (reader.redact !== undefined &&
+    (isHere &&
       (has(words) ||
         (headline !== '' && has(redactText(reader, headline, { kind: 'error', name: origin }))) ||
         (body !== null && has(toContent(reader, body, { kind, name: origin }).text))))
@@ -199,8 +200,16 @@ async function searchWindow(
 }
 
 /**
+ * True if this process must search the rows. Besides `redact`, that concerns letters such as "ä", whose case
+ * SQLite cannot change, and PostgreSQL only in some locales.
+ */
+function isSearchedHere({ redact }: BoundedReader, text: string): boolean {
+  return redact !== undefined || /(?!\p{ASCII})\p{Cased}/u.test(text)
+}
+
+/**
  * Selects the next window of rows to search, which is limited both in rows and in bytes. The row that exceeds
- * the byte limit is still included. Without `redact`, the database searches, and returns only the matches,
+ * the byte limit is still included. If the database searches, it returns only the matches,
  * the rows that are too large, and the last row.
  */
 function selectWindow(
@@ -209,9 +218,10 @@ function selectWindow(
   search: TextSearch,
   after: ScanPosition | undefined,
 ): Sql {
-  const { store, redact } = reader
+  const { store } = reader
   const { text, plain, keys = [], error, errorColumns, kind, name } = search
   const maxRows = rowsMax(reader)
+  const isHere = isSearchedHere(reader, text)
   const words = sql.join(
     plain.map((one) => sql`coalesce(${sql.raw(one)}, '')`),
     " || ' ' || ",
@@ -233,10 +243,10 @@ function selectWindow(
   const isTooLarge = sql`size > ${CONTENT_BYTES_MAX}`
   const searchedSize = sql`case when ${isTooLarge} then 0 else size end`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
-  const lower = (value: Sql) => sql`lower(${/^\p{ASCII}*$/u.test(text) ? bytewise(store, value) : value})`
+  const lower = (value: Sql) => sql`lower(${bytewise(store, value)})`
   const content = sql`
     words || ' ' || headline || ' ' || case when ${isTooLarge} then '' else coalesce(body, '') end`
-  const isMatch = redact
+  const isMatch = isHere
     ? sql`1 = 0`
     : sql`${find}(${lower(content)}, ${lower(sql`cast(${text} as text)`)}) > 0`
   const isEnd = sql`next_id is not null and (n = ${maxRows} or bytes > ${WINDOW_BYTES_MAX})`
@@ -246,7 +256,7 @@ function selectWindow(
       id, at_ms, words, headline, origin, is_exact,
       case when ${isEnd} then 1 else 0 end as is_end,
       case when ${isMatch} then 1 else 0 end as is_match,
-      case when ${isTooLarge} then ${TOO_LARGE} else ${sql.raw(redact ? 'body' : 'null')} end as body
+      case when ${isTooLarge} then ${TOO_LARGE} else ${sql.raw(isHere ? 'body' : 'null')} end as body
     from (
       select *, row_number() over w as n, sum(${searchedSize}) over w as bytes, lead(id) over w as next_id
       from (${rows}) as searched
@@ -254,7 +264,7 @@ function selectWindow(
     ) as sized
     where case
       when n > ${maxRows} or bytes - ${searchedSize} > ${WINDOW_BYTES_MAX} then false
-      else ${allOf(redact === undefined && sql`(${isTooLarge} or ${isEnd} or ${isMatch})`)}
+      else ${allOf(!isHere && sql`(${isTooLarge} or ${isEnd} or ${isMatch})`)}
     end
     order by n`
 }

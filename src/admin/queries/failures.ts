@@ -1,4 +1,5 @@
 /** Groups dead letters, and stuck and failed work. The groups come from indexes, and only one error per group is read. */
+import { parseError } from '../../core/error-record.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { FailureGroup, Groups } from '../model.ts'
 import { toReason } from '../paging/content.ts'
@@ -86,12 +87,13 @@ export async function groupFailures(
     groups: groups.map(({ key, count, oldestAgeMs }, place) => {
       const name = key[lead] as string
       const cause = key.cause as string
+      const error = newest.get(place)?.error ?? ''
       return {
         kind,
         type: kind === 'work' ? typeOf(newest.get(place)?.definition) : null,
         name,
         cause,
-        reason: toReason(reader, newest.get(place)?.error ?? '', name),
+        reason: toReason(reader, count.value > 1 ? withoutCall(error) : error, name),
         isStuck: newest.get(place)?.phase === 'stuck',
         count,
         oldestAgeMs,
@@ -100,4 +102,11 @@ export async function groupFailures(
     hasMore,
     total: totalOf(reader, groups, hasMore),
   }
+}
+
+/** Removes the name of the failed call from a stored error, because the items of a group may fail in different calls. */
+function withoutCall(stored: string): string {
+  const { during, ...record } = parseError(stored)
+  if (during === undefined) return stored
+  return JSON.stringify({ ...record, headline: record.headline.replace(`${during} failed: `, '') })
 }

@@ -38,7 +38,15 @@ export async function readKinds(reader: BoundedReader): Promise<KindView[]> {
   )
   return all
     .map((kind) => ({ ...kind, counts: counts.get(kind.id) ?? {}, ...recentOf(kind.id) }))
+    .map(withoutOutdatedEstimate)
     .sort((a, b) => a.name.localeCompare(b.name, 'en'))
+}
+
+/** The backlog of a paused kind does not shrink, whatever its rate was before the pause. */
+function withoutOutdatedEstimate(kind: KindView): KindView {
+  const { pausedBy, backlog } = kind
+  if (pausedBy === null || backlog === null || backlog.clearedInMs === null) return kind
+  return { ...kind, backlog: { ...backlog, changePerMinute: null, clearedInMs: null } }
 }
 
 /** Returns the kinds that have work, but have never had a worker in this store. */

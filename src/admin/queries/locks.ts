@@ -4,6 +4,7 @@ import { leaseEnd } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
 import { readLeases } from '../../primitives/lease/renew.ts'
 import { sql } from '../../store/sql/sql.ts'
+import { matchesSearch } from '../model/text.ts'
 import type { HeldLockView, LockFilter, LocksAndLeases } from '../model.ts'
 import { COUNT_MAX, type Context } from '../paging/reader.ts'
 
@@ -68,7 +69,7 @@ export async function selectHolders(context: Context, { name, holder, search = '
     name: lock.name,
     holders: lock.holders
       .map((entry) => entry.holder)
-      .filter((one) => one === (holder ?? one) && (lock.name.includes(search) || one.includes(search))),
+      .filter((one) => one === (holder ?? one) && matchesSearch(search, lock.name, one)),
   }))
   return {
     locks: locks.filter(({ holders }) => holders.length > 0),

@@ -46,10 +46,11 @@ interface MessageViewRow extends PositionedRow {
   readonly due_ms: unknown
   readonly failures: number
   readonly error: string | null
+  readonly request: WaitingMessage['request']
 }
 
 const COLUMNS = sql`
-  source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error`
+  source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error, request`
 
 export async function listMessages(
   reader: BoundedReader,
@@ -140,7 +141,7 @@ export async function showMessage(
 function selectOf({ table }: Store, state: MessageState): Sql {
   const common = sql`select topic, partition_no, message_id, message_key, payload, headers`
   const outbox = sql`${common}, 'outbox/' || name as source, published_at_ms as since_ms`
-  const unfailed = sql`0 as failures, cast(null as text) as error`
+  const unfailed = sql`0 as failures, cast(null as text) as error, cast(null as text) as request`
   switch (state) {
     case 'ready':
       return sql`
@@ -148,23 +149,23 @@ function selectOf({ table }: Store, state: MessageState): Sql {
         from ${table('outbox')}`
     case 'delayed':
       return sql`${outbox}, id as place, due_at_ms as due_ms, ${unfailed} from ${table('outbox_later')}`
-    case 'blocked':
+    case 'blocked': {
+      const dueAtMs = sql`(
+        select due_at_ms
+        from ${table('outbox_key_queue')} as l
+        where l.key_queue = m.key_queue
+          and l.name = m.name
+      )`
+      // A request for a retry sets the due time to 1.
       return sql`
         ${outbox},
         sequence as place,
         attempts as failures,
         error,
-        case
-          when attempts > 0
-          then (
-            select due_at_ms
-            from ${table('outbox_key_queue')} as l
-            where l.key_queue = m.key_queue
-              and l.name = m.name
-              and due_at_ms > 1
-          )
-        end as due_ms
+        case when attempts > 0 and ${dueAtMs} = 1 then 'retry' end as request,
+        case when attempts > 0 and ${dueAtMs} > 1 then ${dueAtMs} end as due_ms
         from ${table('outbox_parked')} as m`
+    }
     case 'parked':
       return sql`
         ${common},
@@ -173,6 +174,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
         sequence as place,
         attempt - 1 as failures,
         error,
+        request,
         case when attempt > 1 or error is not null then due_at_ms end as due_ms
         from ${table('inbox_parked')}`
     case 'queued':
@@ -281,6 +283,7 @@ async function describe(
     dueAtMs: numberOrNull(row.due_ms),
     attempts: Number(row.failures),
     reason: reasonOf(row),
+    request: row.request,
     why:
       !IN_OUTBOX.includes(state) && paused.includes(scopeOfSource(row.source, row.topic))
         ? `An operator has paused the consumer "${row.source}".`

@@ -11,7 +11,13 @@ import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
 import { readPausedSchedules } from './schedules.ts'
-import { readPrepared, readTwoPhase } from './two-phase.ts'
+import {
+  type PreparedStatus,
+  readPrepared,
+  readTransactions,
+  readTwoPhase,
+  type TwoPhaseStatus,
+} from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
 import { readUses, usesOrAll } from './uses.ts'
 import { countFailing } from './work-counts.ts'
@@ -74,8 +80,22 @@ export async function readOverview(context: Context): Promise<Overview> {
     },
     usesTwoPhase: uses.usesTwoPhase || prepared.count > 0,
     usesLocks: uses.usesLocks || context.locks !== undefined,
-    warnings: [...findOldTwoPhase(logs ?? [], prepared), ...warnings, ...unattended],
+    warnings: [...(await warnOfTwoPhase(context, logs ?? [], prepared)), ...warnings, ...unattended],
   }
+}
+
+/** Asks the participants only if there is a warning, because a slow one would delay every overview. */
+async function warnOfTwoPhase(
+  context: Context,
+  logs: readonly TwoPhaseStatus[],
+  prepared: PreparedStatus,
+): Promise<Warning[]> {
+  const local = findOldTwoPhase(logs, prepared)
+  if (local.length === 0 || context.participants === undefined) return local
+  const all = await readTransactions(context).catch(throwIfFatal)
+  if (!all || all.unreachable.length > 0) return local
+  const holdingLocks = all.transactions.filter(({ preparedAt }) => preparedAt.length > 0).length
+  return findOldTwoPhase(logs, prepared, Math.max(holdingLocks, prepared.count))
 }
 
 /**

@@ -307,7 +307,12 @@ async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[
  */
 const OLD_TWO_PHASE_MS = 60_000
 
-export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
+/** `holdingLocks` counts the prepared transactions of all participants. Without it, only this database is known. */
+export function findOldTwoPhase(
+  logs: readonly TwoPhaseStatus[],
+  prepared: PreparedStatus,
+  holdingLocks?: number,
+): Unattended[] {
   const open = logs.reduce((sum, log) => sum + log.open, 0)
   const oldestAgeMs = Math.max(prepared.oldestAgeMs, ...logs.map((log) => log.oldestAgeMs))
   const lost = logs.reduce((sum, log) => sum + log.lost, 0)
@@ -325,7 +330,8 @@ export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: Prepa
       found:
         `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ` +
         `${plural(open, 'decision')} not carried out, ` +
-        `${plural(prepared.count, 'prepared transaction')} with locks`,
+        `${plural(holdingLocks ?? prepared.count, 'prepared transaction')} with locks` +
+        (holdingLocks === undefined ? ' in this database' : ''),
       advice:
         'add twoPhase.recovery to a worker and check that every participant is available; ' +
         'see "holdfast two-phase list"',

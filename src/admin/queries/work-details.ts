@@ -113,7 +113,7 @@ function actionsOf(
   const mayGoBack =
     endedAtMs === null
       ? isForward(state) && waitsFor === 'code'
-      : parentId === null && Number(row.is_erased) === 0
+      : type === 'saga' && parentId === null && Number(row.is_erased) === 0
   const applies: Record<WorkAction, boolean> = {
     'work.run': state === 'scheduled',
     'work.retry': isOpen('work.retry') || isRetrying || mayGoBack,

@@ -12,6 +12,7 @@ import { findKeys } from '../paging/groups.ts'
 import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, type Scan } from '../paging/scan.ts'
 import { readPage, searchToEnd } from '../paging/search.ts'
+import { FAILURES } from './failures.ts'
 import { withoutHolder } from './unattended.ts'
 import { BY_STORED_STATE, UNFINISHED } from './work-counts.ts'
 import { failureOf, readSummaries, summarizeWork } from './work-summaries.ts'
@@ -175,7 +176,7 @@ function isListed(reader: BoundedReader, filter: WorkSelection): Sql {
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { ids, name, types, key, state, cause, waitsFor }: WorkSelection,
+  { ids, name, types, key, state, cause, needsRepair, waitsFor }: WorkSelection,
   states?: readonly WorkState[],
 ): Sql {
   return allOf(
@@ -185,6 +186,7 @@ export function isSelected(
     key !== undefined && sql`(${sql.join(rangesOfKey(key), ' or ')})`,
     state && sql`${currentState(store)} = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
+    needsRepair && sql`cause is not null`,
     waitsFor && sql`${currentWait(store)} = ${waitsFor}`,
     states && store.dialect.isOneOf(currentState(store), 'text', states),
   )
@@ -248,7 +250,7 @@ async function findRanges(
   filter: WorkSelection,
   states: readonly WorkState[] | undefined,
 ): Promise<Sql[] | undefined> {
-  const { name, types, key, state, waitsFor, cause } = filter
+  const { name, types, key, state, waitsFor, cause, needsRepair } = filter
   if (key !== undefined) {
     const { key: _, ...others } = filter
     return rangesOfKey(key).map((range) => allOf(range, isSelected(reader, others, states)))
@@ -260,6 +262,13 @@ async function findRanges(
       partial: sql`cause is not null`,
     })
     return names.keys.map((key) => allOf(sql`name = ${key.name}`, isSelected(reader, filter, states)))
+  }
+  if (needsRepair) {
+    const { keys, hasMore } = await findKeys(reader, FAILURES.work.grouping)
+    if (hasMore || keys.length > RANGES_MAX) return undefined
+    return keys.map((key) =>
+      allOf(sql`name = ${key.name} and cause = ${key.cause}`, isSelected(reader, filter, states)),
+    )
   }
   const wanted = (states ?? WORK_STATES).filter((one) => one === (state ?? one))
   const mayMatch = (stored: WorkState): boolean =>

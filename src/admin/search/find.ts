@@ -1,6 +1,7 @@
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { ENDED_STATES, isInFlight, WORK_STATES } from '../../work/rows/states.ts'
+import { matchesSearch } from '../model/text.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listDeadLetters } from '../queries/dead-letters.ts'
@@ -110,7 +111,7 @@ function firstOf<Item extends { id: string }>(items: readonly Item[]): Item[] {
 
 function matchingLocks(locks: FoundItems['locks'], search: string): FoundItems['locks'] {
   return locks
-    .filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()))
+    .filter(({ name }) => matchesSearch(search, name))
     .sort((a, b) => Number(b.name === search) - Number(a.name === search))
     .slice(0, PAGE.limit)
 }

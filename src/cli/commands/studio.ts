@@ -95,7 +95,7 @@ async function serveUntilSignal(
   const { listener, firstToken } = localStudio(store, {
     ...options,
     statementTimeoutMs: STATEMENT_TIMEOUT_MS,
-    actor: actorOf(invocation),
+    actor: actorOf(invocation, 'studio'),
     readOnly: hasFlag(invocation, 'read-only'),
     onToken: (token) => print('signed in; for another browser', token),
   })

@@ -26,8 +26,12 @@ export function pick(params: Params, names: readonly string[]): Record<string, s
 
 /** Builds a list query from URL parameters. Validation is left to the server. */
 export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & string)[]) {
-  const { olderThanMs, ...texts } = pick(params, names)
-  const filter = { ...texts, ...(olderThanMs && { olderThanMs: Number(olderThanMs) }) } as Filter
+  const { olderThanMs, needsRepair, ...texts } = pick(params, names)
+  const filter = {
+    ...texts,
+    ...(olderThanMs && { olderThanMs: Number(olderThanMs) }),
+    ...(needsRepair && { needsRepair: true }),
+  } as Filter
   return { filter, ...pick(params, ['after']) }
 }
 

@@ -3,12 +3,13 @@
  * affected items, and watches the progress.
  */
 import { useEffect, useState } from 'preact/hooks'
-import type { ActionName, ActionPlan, ActionRequest } from '../../../admin/model.ts'
+import type { ActionName, ActionPlan, ActionRequest, Count } from '../../../admin/model.ts'
 import { hasUnsafeInteger } from '../../../core/text/large-integers.ts'
 import { type ApiResult, call } from '../api.ts'
-import { capitalized, duration, formatCounted } from '../format.ts'
+import { capitalized, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
+import { FilterValue, nameOfFilter } from '../parts/filter-value.tsx'
 import { ActionProgress } from './progress.tsx'
 import { RepeatChoice, RiskChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
 import { wordsOf } from './words.ts'
@@ -28,6 +29,8 @@ export interface Intent {
   readonly steps?: readonly string[] | undefined
   /** Replaces the action's own noun, such as `job` for `saga`. */
   readonly noun?: string | undefined
+  /** The number of items that the page shows for the filter. Default: the number of its ids, if it has any. */
+  readonly shown?: Count | undefined
   readonly onStart?: () => void
 }
 
@@ -121,7 +124,7 @@ function ConfirmationStep({
   onConfirm,
 }: Props & { values: object; onConfirm: (plan: ActionPlan) => void }) {
   const { action, filter, steps = [] } = intent
-  const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
+  const { verb, confirm = (items) => `${verb} ${items}`, noun, isRisky } = wordsOf(intent)
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
   const [choice, setChoice] = useState<SagaChoice>({})
   // The names of the calls that may repeat are kept while the action is planned again, so that no checkbox
@@ -162,6 +165,7 @@ function ConfirmationStep({
           This applies to <b>{formatCounted(plan.count, noun)}</b>. {plan.note}
         </p>
       )}
+      {plan && <LeftOut intent={intent} plan={plan} />}
       {!('ids' in filter || 'all' in filter) && (
         <Facts facts={Object.fromEntries(Object.entries(filter).map(describeField))} />
       )}
@@ -194,12 +198,29 @@ function ConfirmationStep({
         </button>
         {plan && plan.count.value > 0 && (
           <button type="button" class={isRisky ? 'danger' : 'primary'} onClick={() => onConfirm(plan)}>
-            {confirmVerb} {verb === 'Skip step' && 'in '}
-            {formatCounted(plan.count, noun)}
+            {confirm(formatCounted(plan.count, noun))}
           </button>
         )}
       </footer>
     </>
+  )
+}
+
+/** Explains why the plan covers fewer items than the page shows, apart from those that it lists with a reason. */
+function LeftOut({ intent, plan }: { intent: Intent; plan: ActionPlan }) {
+  const { filter, shown } = intent
+  const { noun, appliesTo } = wordsOf(intent)
+  const covered = plan.count.value + (plan.refused?.count ?? 0)
+  const selected = 'ids' in filter ? filter.ids?.length : undefined
+  const missing = (selected ?? shown?.value ?? 0) - covered
+  if (plan.count.isCapped || (missing <= 0 && covered > 0)) return null
+  const isExact = selected !== undefined || !shown?.isCapped
+  const subject = formatCounted({ value: missing, isCapped: !isExact }, noun)
+  return (
+    <p class="notice plain">
+      {missing > 0 && `${subject} ${missing === 1 && isExact ? 'is' : 'are'} left out. `}
+      {appliesTo}
+    </p>
   )
 }
 
@@ -211,7 +232,6 @@ function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly s
   return 'ids' in filter && filter.ids?.length === 1 ? plan?.refused?.sample[0]?.repeats : undefined
 }
 
-function describeField([name, value]: [string, unknown]): [string, string] {
-  if (name === 'olderThanMs') return ['Older than', duration(Number(value))]
-  return [name === 'waitsFor' ? 'Waiting for' : capitalized(name), String(value)]
+function describeField([name, value]: [string, unknown]) {
+  return [capitalized(nameOfFilter(name)), <FilterValue key={name} name={name} value={value} />] as const
 }

@@ -1,5 +1,5 @@
 import { createContext } from 'preact'
-import { useContext, useState } from 'preact/hooks'
+import { useContext, useLayoutEffect, useState } from 'preact/hooks'
 import type { ActionName } from '../../../admin/model.ts'
 import type { Parent } from '../parts/basics.tsx'
 import { ActionDialog, type Intent } from './action-dialog.tsx'
@@ -14,6 +14,12 @@ export function Actions({
   children,
 }: Parent & { allowed: readonly ActionName[]; database: string | undefined }) {
   const [intent, begin] = useState<Intent | undefined>(undefined)
+  // The browser's Back button works while a dialog is open, and the action belongs to the page that was left.
+  useLayoutEffect(() => {
+    const close = () => begin(undefined)
+    addEventListener('hashchange', close)
+    return () => removeEventListener('hashchange', close)
+  }, [])
   return (
     <ActionsContext.Provider value={{ allowed, begin }}>
       {children}

@@ -1,58 +1,51 @@
-import type { ComponentChildren } from 'preact'
-import { useState } from 'preact/hooks'
 import type { ActionName, DeadLetterViewFilter, Page, WorkSelection } from '../../../admin/model.ts'
 import { amount } from '../format.ts'
-import type { Selection } from '../parts/table.tsx'
 import { ActionButton } from './actions.tsx'
+import type { RowSelection } from './selection.ts'
 import { wordsOf } from './words.ts'
 
-interface BulkProps {
-  readonly page: Page<unknown>
+interface BulkProps<Row> {
+  readonly page: Page<Row>
   readonly filter: DeadLetterViewFilter | WorkSelection
-  readonly actions: readonly ActionName[]
+  readonly selection: RowSelection<Row>
+  /** Returns the actions that apply to at least one of these rows. */
+  readonly actionsFor: (rows: readonly Row[]) => readonly ActionName[]
   readonly noun?: string
-  readonly children: (selection: Selection) => ComponentChildren
 }
 
-/**
- * Shows action buttons for the selected rows, or for all matching rows if nothing is selected. A refresh
- * never deselects a row, because an empty selection would silently extend the action to all matching rows.
- */
-export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
-  const [ids, setIds] = useState<readonly string[]>([])
-  const toggle = (id: string) => setIds(ids.includes(id) ? ids.filter((other) => other !== id) : [...ids, id])
-  const target = ids.length > 0 ? { ids } : filter
-  const hasTarget = Object.keys(target).length > 0
+/** Shows action buttons for the selected rows, or for all matching rows if nothing is selected. */
+export function Bulk<Row extends { readonly id: string }>(props: BulkProps<Row>) {
+  const { page, filter, selection, actionsFor, noun } = props
+  const { ids, rows, clear } = selection
+  const isSelected = ids.length > 0
+  if (!isSelected && page.items.length === 0) return null
+  if (!isSelected && Object.keys(filter).length === 0)
+    return <div class="bulk">Select rows or set a filter to act on several items.</div>
+  const elsewhere = ids.filter((id) => !page.items.some((row) => row.id === id)).length
   return (
-    <>
-      {page.items.length > 0 && (
-        <div class="bulk">
-          {hasTarget ? (
-            <b>{ids.length > 0 ? `${ids.length} selected` : `All ${amount(page.total)} that match`}</b>
-          ) : (
-            'Select rows or set a filter to act on several items.'
-          )}
-          {hasTarget &&
-            actions.map((action) => (
-              <ActionButton
-                key={action}
-                action={action}
-                filter={target}
-                noun={noun}
-                onStart={() => setIds([])}
-              >
-                {ids.length === 0 ? labelForAll(action, noun) : undefined}
-              </ActionButton>
-            ))}
-          {ids.length > 0 && (
-            <button type="button" class="quiet" onClick={() => setIds([])}>
-              Clear selection
-            </button>
-          )}
-        </div>
+    <div class="bulk">
+      <b>
+        {isSelected ? `${ids.length} selected` : `All ${amount(page.total)} that match`}
+        {elsewhere > 0 && `, of which ${elsewhere} not on this page`}
+      </b>
+      {actionsFor(isSelected ? rows : page.items).map((action) => (
+        <ActionButton
+          key={action}
+          action={action}
+          filter={isSelected ? { ids } : filter}
+          shown={page.total}
+          noun={noun}
+          onStart={clear}
+        >
+          {isSelected ? undefined : labelForAll(action, noun)}
+        </ActionButton>
+      ))}
+      {isSelected && (
+        <button type="button" class="quiet" onClick={clear}>
+          Clear selection
+        </button>
       )}
-      {children({ ids, toggle })}
-    </>
+    </div>
   )
 }
 

@@ -1,6 +1,8 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
+import { TEXT_LENGTH_MAX } from '../../../admin/model/text.ts'
 import { currentRoute, hrefWith } from '../route.ts'
 import { Icon } from './basics.tsx'
+import { FilterValue, nameOfFilter } from './filter-value.tsx'
 
 export const AGES = { 300000: '5 minutes', 3600000: '1 hour', 86400000: '1 day', 604800000: '7 days' }
 
@@ -24,6 +26,7 @@ export function SearchBox({ label, value = '', hrefFor = (search) => hrefWith({ 
         type="search"
         aria-label={label}
         placeholder={label}
+        maxLength={TEXT_LENGTH_MAX}
         value={draft}
         onInput={(event) => setDraft(event.currentTarget.value)}
       />
@@ -71,7 +74,7 @@ export function Chips({ names }: { names: readonly string[] }) {
         .map((name) => (
           <a key={name} class="chip" title="Remove this filter" href={hrefWith({ [name]: undefined })}>
             <span>
-              {name}: {params[name]}
+              {nameOfFilter(name)}: <FilterValue name={name} value={params[name]} />
             </span>{' '}
             ×
           </a>

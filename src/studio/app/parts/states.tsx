@@ -1,5 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { capitalized } from '../format.ts'
+import { currentRoute, href } from '../route.ts'
 import { type Read, refresh } from '../use-read.ts'
 import type { Parent } from './basics.tsx'
 
@@ -33,6 +34,7 @@ export function Loaded<T>({
         <i />
       </div>
     )
+  if (failure?.status === 400) return <InvalidAddress problem={failure.message} />
   const isStale = value !== undefined
   return (
     <>
@@ -53,6 +55,17 @@ export function Loaded<T>({
       )}
       {value === null ? absent : value !== undefined && children(value)}
     </>
+  )
+}
+
+/** The server has rejected a parameter of the URL, so reloading would not help. */
+function InvalidAddress({ problem }: { problem: string }) {
+  const { view } = currentRoute()
+  return (
+    <div class="notice bad" role="alert">
+      <p title={problem}>The search text or a filter is too long or invalid.</p>
+      <a href={href(view === 'search' || view === 'kind' ? 'overview' : view)}>Clear the filters</a>
+    </div>
   )
 }
 

@@ -1,8 +1,4 @@
 import type { ComponentChildren } from 'preact'
-import { useEffect } from 'preact/hooks'
-import type { Page } from '../../../admin/model.ts'
-import { amount, formatCounted } from '../format.ts'
-import { currentRoute, hrefWith } from '../route.ts'
 import { Empty } from './states.tsx'
 
 export interface Column<Row> {
@@ -83,33 +79,5 @@ function TableRow<Row>({ row, columns, idOf, hrefOf, selection }: TableProps<Row
         </td>
       ))}
     </tr>
-  )
-}
-
-export function Pager({ page: { items, total, next, note }, noun }: { page: Page<unknown>; noun: string }) {
-  const { after, search } = currentRoute().params
-  // Once the operator has moved past the first page of a search, skip pages without matches automatically.
-  const isSearching = Boolean(search && after && next && items.length === 0)
-  useEffect(() => {
-    if (isSearching) location.replace(hrefWith({ after: next ?? undefined }))
-  }, [isSearching, next])
-  if (items.length === 0 && !after && !next && !note) return null
-  return (
-    <footer class="pager">
-      <p>
-        {amount(items.length)} of {formatCounted(total, noun)}.{' '}
-        {total.isCapped && !search && 'The count is capped to limit the database load.'} {note}
-      </p>
-      {after && (
-        <a class="button" href={hrefWith({})}>
-          First page
-        </a>
-      )}
-      {next && (
-        <a class="button" href={hrefWith({ after: next })}>
-          {search && total.isCapped ? 'Continue the search' : 'Next page'}
-        </a>
-      )}
-    </footer>
   )
 }

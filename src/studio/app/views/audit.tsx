@@ -1,7 +1,9 @@
+import type { AuditEntry } from '../../../admin/model.ts'
 import { Outcomes, Results } from '../actions/progress.tsx'
 import { Badge, Heading, Panel, Payload, Time } from '../parts/basics.tsx'
+import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
-import { Pager, Table } from '../parts/table.tsx'
+import { Table } from '../parts/table.tsx'
 import { type Params, pick } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
@@ -26,7 +28,7 @@ export function AuditScreen({ params }: { params: Params }) {
                     cell: (entry) => (
                       <details>
                         <summary>
-                          <code>{entry.filter}</code>
+                          <code title={entry.filter}>{describeTarget(entry)}</code>
                         </summary>
                         {entry.value && <Payload content={entry.value} />}
                         <Results {...entry} />
@@ -53,4 +55,13 @@ export function AuditScreen({ params }: { params: Params }) {
       </Panel>
     </>
   )
+}
+
+/** Names messages and kinds by their labels, because their ids mean nothing to an operator. */
+function describeTarget({ filter, results }: AuditEntry): string {
+  const { ids, ...others } = JSON.parse(filter) as { ids?: string[] }
+  if (ids === undefined) return filter
+  const labels = new Map(results.map(({ id, label }) => [id, label]))
+  const names = ids.map((id) => labels.get(id) ?? id).join(', ')
+  return Object.keys(others).length === 0 ? names : `${names} ${JSON.stringify(others)}`
 }

@@ -5,6 +5,7 @@ import { Breadcrumb, Causes, Facts, Headline, Panel, Payload, Time } from '../pa
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { useRead } from '../use-read.ts'
+import { deadLetterActions } from './dead-letters.tsx'
 
 export function DeadLetterScreen({ id }: { id: string }) {
   const read = useRead('deadLetter', id)
@@ -52,7 +53,7 @@ function Details({ deadLetter }: { deadLetter: DeadLetterDetails }) {
         title="Actions"
         tools={<a href={href('dead-letters', { cause, topic })}>All with this reason</a>}
       >
-        <Remedies id={id} actions={['dead-letters.retry', 'dead-letters.purge']} />
+        <Remedies id={id} actions={deadLetterActions([deadLetter])} />
       </Panel>
       <div class="pair">
         <Panel title="Payload">

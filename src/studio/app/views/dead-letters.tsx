@@ -1,10 +1,12 @@
-import type { DeadLetterSummary, DeadLetterViewFilter } from '../../../admin/model.ts'
+import type { ActionName, DeadLetterSummary, DeadLetterViewFilter } from '../../../admin/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
+import { useSelection } from '../actions/selection.ts'
 import { capitalized } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
 import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
+import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
-import { Pager, type Selection, Table } from '../parts/table.tsx'
+import { type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { FailureGroups } from './failures.tsx'
@@ -19,6 +21,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
     'search',
   ])
   const deadLetters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
+  const selection = useSelection(query.filter, deadLetters.value?.items)
   const groups = useRead('failures')
   return (
     <>
@@ -44,9 +47,8 @@ export function DeadLettersScreen({ params }: { params: Params }) {
         <Loaded read={deadLetters}>
           {(page) => (
             <>
-              <Bulk page={page} filter={query.filter} actions={['dead-letters.retry', 'dead-letters.purge']}>
-                {(selection) => <DeadLetterTable deadLetters={page.items} selection={selection} />}
-              </Bulk>
+              <Bulk page={page} filter={query.filter} selection={selection} actionsFor={deadLetterActions} />
+              <DeadLetterTable deadLetters={page.items} selection={selection} />
               <Pager page={page} noun="dead letter" />
             </>
           )}
@@ -54,6 +56,11 @@ export function DeadLettersScreen({ params }: { params: Params }) {
       </Panel>
     </>
   )
+}
+
+export function deadLetterActions(deadLetters: readonly DeadLetterSummary[]): ActionName[] {
+  const isRequested = deadLetters.every(({ retryRequested }) => retryRequested)
+  return isRequested ? ['dead-letters.purge'] : ['dead-letters.retry', 'dead-letters.purge']
 }
 
 export function DeadLetterTable({

@@ -44,6 +44,7 @@ export function FailureGroups({
               <ActionButton
                 action={`${group.kind}.retry`}
                 filter={filterOf(group)}
+                shown={group.count}
                 noun={group.type === null ? undefined : NOUNS[group.type]}
               >
                 Retry all

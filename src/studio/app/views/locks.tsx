@@ -1,3 +1,4 @@
+import { matchesSearch } from '../../../admin/model/text.ts'
 import type { HeldLockView, LeaseView, LockEntryView } from '../../../admin/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { duration, formatCounted } from '../format.ts'
@@ -10,7 +11,6 @@ import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
 export function LocksScreen({ params: { search = '' } }: { params: Params }) {
   const read = useRead('locks', search.trim() || undefined)
-  const matches = (...texts: string[]) => texts.some((text) => text.includes(search))
   return (
     <>
       <Heading title="Locks and leases">
@@ -27,7 +27,11 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
             <Panel title="Leases" hint="Used to divide work among the workers">
               {hasMoreLeases && <p class="notice warn">Searched only 1,000 leases.</p>}
               {leases ? (
-                <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />
+                <Leases
+                  leases={leases.filter(({ scope, name, owner }) =>
+                    matchesSearch(search, scope, name, owner),
+                  )}
+                />
               ) : (
                 <NotInstalled />
               )}
@@ -42,7 +46,7 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
 
 function Fences({ search }: { search: string }) {
   const fences = useRead('fences', undefined, SEARCH_POLL_MS).value?.filter(({ resource }) =>
-    resource.includes(search),
+    matchesSearch(search, resource),
   )
   if (!fences?.length) return null
   return (
@@ -90,10 +94,10 @@ export function LockSummary({ locks }: { locks: readonly HeldLockView[] }) {
 function Holders({ locks, search }: { locks: readonly HeldLockView[]; search: string }) {
   const rows = locks
     .flatMap(({ holders, ...lock }) => holders.map((holder) => ({ ...lock, ...holder })))
-    .filter(({ name, holder }) => name.includes(search) || holder.includes(search))
+    .filter(({ name, holder }) => matchesSearch(search, name, holder))
   return (
     <>
-      {locks.length > 0 && (
+      {rows.length > 0 && (
         <div class="bulk">
           {search.trim() === '' ? (
             'Set a filter to release several locks.'

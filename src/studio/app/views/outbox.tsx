@@ -8,11 +8,22 @@ import type {
 import { inboxSource } from '../../../messaging/consumer-id.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
 import { amount, capitalized, duration } from '../format.ts'
-import { Breadcrumb, Causes, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
+import {
+  Badge,
+  Breadcrumb,
+  Causes,
+  Facts,
+  Heading,
+  Headline,
+  Panel,
+  Payload,
+  Time,
+} from '../parts/basics.tsx'
 import { Chips, SearchBox } from '../parts/filters.tsx'
+import { Pager } from '../parts/pager.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
-import { type Column, Pager, Table } from '../parts/table.tsx'
-import { href, type Params, pick, queryOf } from '../route.ts'
+import { type Column, Table } from '../parts/table.tsx'
+import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
 const STATES: Record<MessageState, string> = {
@@ -22,6 +33,8 @@ const STATES: Record<MessageState, string> = {
   queued: 'In the queue, and waiting for a consumer',
   parked: 'Set aside by a consumer, because the key is failing or busy',
 }
+
+const REQUESTS = { retry: 'Retry requested', 'give-up': 'Move requested' } as const
 
 const LAG: Column<{ oldestAgeMs: number }> = {
   title: 'Lag',
@@ -39,22 +52,22 @@ export function OutboxScreen({ params }: { params: Params }) {
     'search',
   ])
   const messages = useRead('messages', query, params.search ? SEARCH_POLL_MS : undefined)
-  const place = pick(params, ['source', 'topic', 'key'])
+  const { state } = query.filter
   const delivery = useRead('delivery')
   return (
     <>
       <Heading title="Outbox and queue">Messages that are committed but not yet handled.</Heading>
       <Loaded read={delivery}>{(value) => <Backlogs {...value} />}</Loaded>
-      <Panel title="Waiting messages" hint={STATES[query.filter.state]}>
+      <Panel title="Waiting messages" hint={STATES[state]}>
         <div class="filters">
           <div class="tabs">
-            {Object.keys(STATES).map((state) => (
+            {Object.keys(STATES).map((tab) => (
               <a
-                key={state}
-                href={href('outbox', { state, search: params.search })}
-                aria-current={state === query.filter.state}
+                key={tab}
+                href={href('outbox', { state: tab, search: params.search })}
+                aria-current={tab === state}
               >
-                {capitalized(state)}
+                {capitalized(tab)}
               </a>
             ))}
           </div>
@@ -64,12 +77,9 @@ export function OutboxScreen({ params }: { params: Params }) {
         <Loaded read={messages}>
           {(page) => (
             <>
-              {page.items.some(({ reason }) => reason !== null) && (
+              {(state === 'parked' || state === 'blocked') && page.items.some(mayBeRetried) && (
                 <div class="bulk">
-                  <ActionButton
-                    action="messages.retry"
-                    filter={Object.keys(place).length > 0 ? place : { all: true }}
-                  >
+                  <ActionButton action="messages.retry" filter={{ ...query.filter, state }}>
                     Retry all failing messages now
                   </ActionButton>
                 </div>
@@ -82,6 +92,10 @@ export function OutboxScreen({ params }: { params: Params }) {
       </Panel>
     </>
   )
+}
+
+function mayBeRetried({ reason, request }: WaitingMessage): boolean {
+  return reason !== null && request === null
 }
 
 function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
@@ -156,7 +170,15 @@ export function MessageTable({ messages }: { messages: readonly WaitingMessage[]
       empty="No messages match"
       columns={[
         { title: 'Key or id', kind: 'id', cell: ({ key, messageId }) => key || messageId },
-        { title: 'Reason', kind: 'text', cell: ({ why }) => capitalized(why) },
+        {
+          title: 'Reason',
+          kind: 'text',
+          cell: ({ request, why }) => (
+            <>
+              {request && <Badge tone="busy">{REQUESTS[request]}</Badge>} {capitalized(why)}
+            </>
+          ),
+        },
         { title: 'Topic', cell: ({ topic }) => topic },
         { title: 'In', cell: ({ source }) => source },
         { title: 'Since', kind: 'number', cell: ({ sinceMs }) => <Time atMs={sinceMs} /> },
@@ -179,8 +201,8 @@ export function MessageScreen({ id }: { id: string }) {
         {(message) => (
           <>
             <Headline
-              tone={message.error ? 'warn' : 'busy'}
-              state={capitalized(message.state)}
+              tone={mayBeRetried(message) ? 'warn' : 'busy'}
+              state={message.request ? REQUESTS[message.request] : capitalized(message.state)}
               reason={capitalized(message.why)}
             >
               <Facts
@@ -194,14 +216,15 @@ export function MessageScreen({ id }: { id: string }) {
                 }}
               />
             </Headline>
-            {message.error && (
-              <>
-                <Panel title="Actions">
-                  <Remedies id={id} actions={['messages.retry', 'messages.give-up']} />
-                </Panel>
-                <Causes error={message.error} />
-              </>
+            {message.error && message.request !== 'give-up' && (
+              <Panel title="Actions">
+                <Remedies
+                  id={id}
+                  actions={message.request ? ['messages.give-up'] : ['messages.retry', 'messages.give-up']}
+                />
+              </Panel>
             )}
+            {message.error && <Causes error={message.error} />}
             <div class="pair">
               <Panel title="Payload">
                 <Payload content={message.payload} />

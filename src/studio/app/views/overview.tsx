@@ -18,6 +18,7 @@ const TILES: readonly {
   figure: keyof Figures
   title: string
   meaning: string
+  /** Only the lag has no fixed link. */
   link?: string
   tone: Tone
   maxUsual?: number
@@ -40,12 +41,14 @@ const TILES: readonly {
     figure: 'work',
     title: 'Needs repair',
     meaning: 'Stuck or failed work, except refusals',
+    link: href('work', { needsRepair: 'true' }),
     tone: 'bad',
   },
   {
     figure: 'retrying',
     title: 'Retrying',
     meaning: 'Work whose last attempt failed',
+    link: href('work', { waitsFor: 'retry' }),
     tone: 'warn',
   },
   {
@@ -200,14 +203,9 @@ function Blocker({ session }: { session: BlockingSession }) {
 
 function Tiles({ overview }: { overview: Overview }) {
   const figures = statsOf(overview)
-  const isStuck = Boolean(overview.failing?.stuck.value)
-  const compensations = overview.failing?.compensating.value ?? 0
-  const onlyCompensations = compensations > 0 && compensations === overview.failing?.retrying.value
-  const links: Partial<Record<keyof Figures, string>> = {
-    lagMs: overview.lags[0] ? hrefOfLag(overview.lags[0]) : href(overview.usesMessages ? 'outbox' : 'work'),
-    work: href('work', { state: isStuck ? 'stuck' : 'failed' }),
-    retrying: href('work', { state: onlyCompensations ? 'compensating' : 'retrying' }),
-  }
+  const lagLink = overview.lags[0]
+    ? hrefOfLag(overview.lags[0])
+    : href(overview.usesMessages ? 'outbox' : 'work')
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value
   const inDoubt = twoPhase
@@ -234,7 +232,7 @@ function Tiles({ overview }: { overview: Overview }) {
           return (
             <a
               key={figure}
-              href={links[figure] ?? link ?? href('overview')}
+              href={link ?? lagLink}
               class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
             >
               <h2>{title}</h2>

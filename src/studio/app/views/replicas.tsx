@@ -2,8 +2,9 @@ import type { ConflictSelection, ConflictSummary } from '../../../admin/model.ts
 import { amount, duration } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Chips, SearchBox } from '../parts/filters.tsx'
+import { Pager } from '../parts/pager.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
-import { Pager, Table } from '../parts/table.tsx'
+import { Table } from '../parts/table.tsx'
 import { href, hrefWith, type Params, queryOf } from '../route.ts'
 import { useRead } from '../use-read.ts'
 

@@ -2,9 +2,10 @@ import type { ScheduleView } from '../../../admin/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { duration } from '../format.ts'
 import { Badge, Heading, Time } from '../parts/basics.tsx'
+import { PageLinks } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
-import { href, hrefWith, type Params, pick } from '../route.ts'
+import { href, type Params, pick } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
 const OVERDUE_MS = 60_000
@@ -22,11 +23,9 @@ export function SchedulesScreen({ params }: { params: Params }) {
           {(schedules) => (
             <>
               <ScheduleTable schedules={schedules.slice(0, PAGE_SIZE)} />
-              {schedules.length > PAGE_SIZE && (
+              {(schedules.length > PAGE_SIZE || params.after) && (
                 <footer class="pager">
-                  <a class="button" href={hrefWith({ after: schedules[PAGE_SIZE - 1]?.name })}>
-                    Next page
-                  </a>
+                  <PageLinks next={schedules.length > PAGE_SIZE ? schedules[PAGE_SIZE - 1]?.name : null} />
                 </footer>
               )}
             </>

@@ -1,24 +1,20 @@
 import { NOUNS } from '../../../admin/model/kinds.ts'
-import type {
-  KindView,
-  ListedWork,
-  WorkAction,
-  WorkSelection,
-  WorkState,
-  WorkSummary,
-} from '../../../admin/model.ts'
-import { isForward, WORK_STATES } from '../../../work/rows/states.ts'
+import type { KindView, ListedWork, WorkAction, WorkSelection, WorkSummary } from '../../../admin/model.ts'
+import { isForward } from '../../../work/rows/states.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { Bulk } from '../actions/bulk.tsx'
-import { amount, duration, sum } from '../format.ts'
+import { useSelection } from '../actions/selection.ts'
+import { duration } from '../format.ts'
 import { Heading, Time } from '../parts/basics.tsx'
 import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
+import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
-import { type Column, Pager, type Selection, Table } from '../parts/table.tsx'
-import { href, hrefWith, type Params, queryOf } from '../route.ts'
+import { type Column, type Selection, Table } from '../parts/table.tsx'
+import { href, type Params, queryOf } from '../route.ts'
 import { titleOf } from '../sections.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
-import { STATES, StatusBadge, USUAL_STATES, WAITS } from './work-states.tsx'
+import { STATES, StatusBadge, WAITS } from './work-states.tsx'
+import { WorkTabs } from './work-tabs.tsx'
 
 export function WorkScreen({ params }: { params: Params }) {
   const kinds = useRead('kinds').value?.filter(({ type }) => type !== 'consumer') ?? []
@@ -51,15 +47,13 @@ export function WorkList({
     'name',
     'key',
     'cause',
+    'needsRepair',
     'olderThanMs',
     'search',
   ])
   const work = useRead('work', query, params.search ? SEARCH_POLL_MS : undefined)
   const selected = kinds.filter(({ name }) => name === (params.name || name))
-  const countOf = (state: WorkState) => sum(selected.flatMap(({ counts }) => counts[state] ?? []))
-  const tabs = WORK_STATES.filter(
-    (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
-  )
+  const selection = useSelection(query.filter, work.value?.items)
   // Choose the noun ("job", "saga" or "item") from the rows if all matches fit on one page, and otherwise
   // from the selected kinds.
   const { items = [], next = null } = work.value ?? {}
@@ -67,16 +61,7 @@ export function WorkList({
   return (
     <section class="panel" aria-label="List">
       <div class="filters">
-        <div class="tabs">
-          <a href={hrefWith({ state: undefined })} aria-current={!params.state}>
-            All
-          </a>
-          {tabs.map((state) => (
-            <a key={state} href={hrefWith({ state })} aria-current={state === params.state}>
-              {STATES[state].title} <span class="muted">{selected.length > 0 && amount(countOf(state))}</span>
-            </a>
-          ))}
-        </div>
+        <WorkTabs filter={query.filter} kinds={selected} total={work.value?.total} />
       </div>
       <div class="filters">
         <SearchBox label="Filter by id, key, error or input" value={params.search} />
@@ -91,14 +76,19 @@ export function WorkList({
           />
         )}
         <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
-        <Chips names={['cause', 'key']} />
+        <Chips names={['needsRepair', 'cause', 'key']} />
       </div>
       <Loaded read={work}>
         {(page) => (
           <>
-            <Bulk noun={noun} page={page} filter={query.filter} actions={actionsFor(page.items)}>
-              {(selection) => <WorkTable work={page.items} selection={selection} showsNames={!params.name} />}
-            </Bulk>
+            <Bulk
+              noun={noun}
+              page={page}
+              filter={query.filter}
+              selection={selection}
+              actionsFor={actionsFor}
+            />
+            <WorkTable work={page.items} selection={selection} showsNames={!params.name} />
             <Pager page={page} noun={noun} />
           </>
         )}

@@ -1,0 +1,26 @@
+import { duration } from '../format.ts'
+import { useRead } from '../use-read.ts'
+
+const NAMES: Readonly<Record<string, string>> = {
+  olderThanMs: 'older than',
+  waitsFor: 'waiting for',
+  needsRepair: 'needs repair',
+}
+
+export function nameOfFilter(name: string): string {
+  return NAMES[name] ?? name
+}
+
+/** Shows the value of one field of a filter in an operator's words. */
+export function FilterValue({ name, value }: { name: string; value: unknown }) {
+  if (name === 'cause') return <Cause hash={String(value)} />
+  if (name === 'needsRepair') return <>yes</>
+  return <>{name === 'olderThanMs' ? duration(Number(value)) : String(value)}</>
+}
+
+/** Falls back to the hash once no item has this cause any more. */
+function Cause({ hash }: { hash: string }) {
+  const { value, failure } = useRead('failures')
+  if (value === undefined && !failure) return <>…</>
+  return <span title={hash}>{value?.groups.find(({ cause }) => cause === hash)?.reason ?? hash}</span>
+}
