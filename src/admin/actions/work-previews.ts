@@ -7,13 +7,12 @@ import { byIndex } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { decide, type OperatorRequest } from '../../work/operator/operator-actions.ts'
-import { type JournalTree, readTrees } from '../../work/replay/restart/journal-tree.ts'
+import type { JournalTree } from '../../work/replay/restart/journal-tree.ts'
 import { inIndex } from '../../work/rows/conditions.ts'
 import type { ItemResult } from '../model.ts'
+import { readJournals } from '../queries/journals.ts'
 import { waitsOf } from '../queries/work-summaries.ts'
 import type { Item, Selected } from './items.ts'
-
-const JOURNALS_PER_READ = 100
 
 export async function previewWork(
   store: Store,
@@ -82,9 +81,9 @@ export async function previewSignal(
   return { items, warnings }
 }
 
-async function* treesOf(store: Store, items: readonly Item[]): AsyncGenerator<JournalTree> {
-  for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
-    const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
-    yield* await readTrees({ store, query: store.read }, ids)
-  }
+function treesOf(store: Store, items: readonly Item[]): AsyncGenerator<JournalTree> {
+  return readJournals(
+    store,
+    items.map(([id]) => id),
+  )
 }

@@ -1,7 +1,7 @@
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { sql } from '../../store/sql/sql.ts'
 import { decide, failingCalls, SKIPPED } from '../../work/operator/operator-actions.ts'
-import { type JournalTree, readTrees } from '../../work/replay/restart/journal-tree.ts'
+import type { JournalTree } from '../../work/replay/restart/journal-tree.ts'
 import type { FailedAttempt } from '../../work/rows/failed-attempts.ts'
 import { callerOf, JOB_CALL, parseIdentity, RECEIPT_PATH, STAGE } from '../../work/rows/rows.ts'
 import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../work/rows/signals.ts'
@@ -9,6 +9,7 @@ import { isForward } from '../../work/rows/states.ts'
 import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
+import { readJournal } from './journals.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
 import { beginOfAttempt, summarizeWork, waitsOf } from './work-summaries.ts'
 import { type Call, failuresOf, toAttemptView, toTimeline } from './work-timeline.ts'
@@ -62,7 +63,7 @@ export async function readWorkDetails(reader: BoundedReader, given: string): Pro
   // Read the whole journal only for failed, stuck and retrying items. The actions available for other items
   // do not depend on it.
   const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
-  const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
+  const tree = needsJournal ? await readJournal(reader.store, id) : undefined
   const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
     .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
     .map(({ step, caller, result }) => ({

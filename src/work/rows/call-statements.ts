@@ -191,17 +191,32 @@ const numberOrNull = (value: unknown): number | null => (value === null ? null :
  */
 export const IS_REPLAYED = sql.raw("kind <> 'job-transaction'")
 
+export interface CallReader extends Pick<TransactionBase, 'store' | 'query'> {
+  /**
+   * Reads each large result as JSON `null`, for a reader that only decides what an action would do. Such calls must
+   * never be replayed or written back.
+   */
+  readonly omitsResults?: true
+}
+
+/** The result of a group of branches is kept, because it names the branch that has decided it. */
+const SMALL_RESULT = sql`
+  case when octet_length(result) > 200 and kind not in ('all', 'race') then 'null' else result end as result`
+
 /** Returns the calls of each item, oldest first. The map's key is the item's `incarnation`. */
 export async function readCalls(
-  tx: Pick<TransactionBase, 'store' | 'query'>,
+  tx: CallReader,
   incarnations: readonly number[],
   position?: string,
 ): Promise<Map<number, CallRow[]>> {
   const { store } = tx
   const found = new Map<number, CallRow[]>(incarnations.map((incarnation) => [incarnation, []]))
   if (incarnations.length === 0) return found
+  const selected = tx.omitsResults
+    ? sql`${sql.names(CALL.filter(({ name }) => name !== 'result'))}, ${SMALL_RESULT}`
+    : sql.names(CALL)
   const rows = await tx.query<StoredCall>(sql`
-    select ${sql.names(CALL)}
+    select ${selected}
     from ${store.table('work_call')}
     where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
       and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`}

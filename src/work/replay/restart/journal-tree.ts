@@ -1,6 +1,5 @@
 import { sql } from '../../../store/sql/sql.ts'
-import type { TransactionBase } from '../../../store/store.ts'
-import { readCalls } from '../../rows/call-statements.ts'
+import { type CallReader, readCalls } from '../../rows/call-statements.ts'
 import { currentState } from '../../rows/current-state.ts'
 import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
 import type { Wait, WorkState } from '../../rows/states.ts'
@@ -35,8 +34,6 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   readonly children: ReadonlyMap<string, JournalTree>
 }
 
-type Reader = Pick<TransactionBase, 'store' | 'query'>
-
 interface TreeRow
   extends NewerStartsRow,
     Record<'id' | 'name' | 'kind', string>,
@@ -55,7 +52,7 @@ interface TreeRow
 }
 
 /** Reads the journals of these items and of their descendants. Omits items that do not exist. */
-export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
+export async function readTrees(tx: CallReader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(sql`
     select
@@ -104,7 +101,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
   return withChildren(tx, trees)
 }
 
-async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
+async function readOfOnFailure(tx: CallReader, incarnations: readonly number[]) {
   if (incarnations.length === 0) return []
   return tx.query<{ incarnation: unknown; step: string }>(sql`
     select incarnation, step
@@ -128,7 +125,7 @@ function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow
 
 /** Reads the children of all these items together. Sends no statement if they have none. */
 async function withChildren(
-  tx: Reader,
+  tx: CallReader,
   parents: readonly Omit<JournalTree, 'children'>[],
 ): Promise<JournalTree[]> {
   // Skip the calls that have not started their child. A child with that id may still exist from before an
