@@ -36,7 +36,7 @@ export type * from './model/work-items.ts'
 
 /**
  * The operators' reads and actions. The studio and the command line use them too. All values are
- * JSON-serializable, and `model/` imports no other code, so browser code can use its types. Times are
+ * JSON-serializable, and `model/` imports nothing of Node, so browser code can use it. Times are
  * measured on the store's clock.
  *
  * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws

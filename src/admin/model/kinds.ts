@@ -1,4 +1,5 @@
 /** Formats the labels and statistics of a kind, for both the studio and the command line. */
+import { printAge } from '../../core/text/print-age.ts'
 import type { Lag } from './lag.ts'
 import type { Backlog, WorkerView } from './work.ts'
 import type { WorkType } from './work-items.ts'
@@ -19,7 +20,7 @@ export function lagsOf({ type, name, group, topic }: WorkerView, lags: readonly 
  * Describes a kind's limits with phrases such as `2 per key`. Omits the limit per worker if the limit across
  * all workers is always reached first.
  */
-export function describeLimits({ limits }: WorkerView, printDuration: (ms: number) => string): string[] {
+export function describeLimits({ limits }: WorkerView): string[] {
   const {
     concurrency = Infinity,
     concurrencyPerKey,
@@ -32,20 +33,17 @@ export function describeLimits({ limits }: WorkerView, printDuration: (ms: numbe
     concurrencyPerKey !== undefined &&
       (concurrencyPerKey === 'varies' ? 'concurrency varies by key' : `${concurrencyPerKey} per key`),
     concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,
-    rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
+    rate !== undefined && `${rate.limit} per ${printAge(rate.perMs)}`,
     ratePerKey !== undefined &&
       (ratePerKey.limit === 'varies'
         ? 'rate varies by key'
-        : `${ratePerKey.limit} per ${printDuration(ratePerKey.perMs)} and key`),
+        : `${ratePerKey.limit} per ${printAge(ratePerKey.perMs)} and key`),
   ].filter((phrase) => phrase !== false)
 }
 
 /** Describes the trend of a backlog, such as `gone in 12 min`. Returns undefined if that is not known yet. */
-export function describeTrend(
-  { changePerMinute, clearedInMs }: Backlog,
-  printDuration: (ms: number) => string,
-): string | undefined {
-  if (clearedInMs !== null) return `gone in ${printDuration(clearedInMs)}`
+export function describeTrend({ changePerMinute, clearedInMs }: Backlog): string | undefined {
+  if (clearedInMs !== null) return `gone in ${printAge(clearedInMs)}`
   if (changePerMinute === null) return undefined
   return changePerMinute > 0 ? 'growing' : 'unchanged'
 }

@@ -27,7 +27,7 @@ export function printKinds(kinds: readonly KindView[], lags: readonly Lag[], wid
     { title: 'workers', cell: ({ processes, pausedBy }) => (pausedBy === null ? `${processes}` : 'paused') },
     { title: 'backlog', isText: true, cell: printBacklog },
     { title: 'last 30 min', isText: true, cell: printRecent },
-    { title: 'limits', isText: true, cell: (kind) => describeLimits(kind, printAge).join(', ') || NOTHING },
+    { title: 'limits', isText: true, cell: (kind) => describeLimits(kind).join(', ') || NOTHING },
   ]
   const tables: Column[][] = [[]]
   for (const column of [...counts, ...others].filter(({ cell }) =>
@@ -63,7 +63,7 @@ function printLag(kind: KindView, lags: readonly Lag[]): string {
 function printBacklog({ backlog }: KindView): string {
   return backlog === null
     ? NOTHING
-    : [printCount(backlog.count), describeTrend(backlog, printAge)].filter(Boolean).join(', ')
+    : [printCount(backlog.count), describeTrend(backlog)].filter(Boolean).join(', ')
 }
 
 function printRecent({ recent: { handled, retried, failed } }: KindView): string {

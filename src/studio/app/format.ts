@@ -15,14 +15,6 @@ export function ageOf(atMs: number): number {
   return Date.now() + (storeAheadMs ?? 0) - atMs
 }
 
-export function duration(ms: number): string {
-  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`
-  if (ms < 120_000) return `${Math.floor(ms / 1_000)} s`
-  if (ms < 7_200_000) return `${Math.floor(ms / 60_000)} min`
-  if (ms < 172_800_000) return `${Math.floor(ms / 3_600_000)} h`
-  return `${Math.floor(ms / 86_400_000)} days`
-}
-
 export function amount(count: Count | number): string {
   return typeof count === 'number'
     ? count.toLocaleString('en')

@@ -1,7 +1,8 @@
 import type { ComponentChildren } from 'preact'
 import { isOwnFrame } from '../../../admin/model/content.ts'
 import type { Content, ErrorView } from '../../../admin/model.ts'
-import { ageOf, duration, formatCounted, indented } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { ageOf, formatCounted, indented } from '../format.ts'
 import { currentRoute, href } from '../route.ts'
 import { titleOf } from '../sections.ts'
 
@@ -94,7 +95,7 @@ export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
 
 export function Time({ atMs }: { atMs: number }) {
   const ageMs = ageOf(atMs)
-  const text = ageMs > 0 ? `${duration(ageMs)} ago` : `in ${duration(-ageMs)}`
+  const text = ageMs > 0 ? `${printAge(ageMs)} ago` : `in ${printAge(-ageMs)}`
   return <time title={new Date(atMs).toString()}>{Math.abs(ageMs) < 2_000 ? 'now' : text}</time>
 }
 

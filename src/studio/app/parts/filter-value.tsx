@@ -1,4 +1,4 @@
-import { duration } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { useRead } from '../use-read.ts'
 
 const NAMES: Readonly<Record<string, string>> = {
@@ -15,7 +15,7 @@ export function nameOfFilter(name: string): string {
 export function FilterValue({ name, value }: { name: string; value: unknown }) {
   if (name === 'cause') return <Cause hash={String(value)} />
   if (name === 'needsRepair') return <>yes</>
-  return <>{name === 'olderThanMs' ? duration(Number(value)) : String(value)}</>
+  return <>{name === 'olderThanMs' ? printAge(Number(value)) : String(value)}</>
 }
 
 /** Falls back to the hash once no item has this cause any more. */

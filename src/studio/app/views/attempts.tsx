@@ -1,5 +1,6 @@
 import type { AttemptView } from '../../../admin/model.ts'
-import { ageOf, capitalized, duration } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { ageOf, capitalized } from '../format.ts'
 import { Time, type Tone } from '../parts/basics.tsx'
 
 const OUTCOMES: Record<AttemptView['outcome'], [string, Tone]> = {
@@ -20,7 +21,8 @@ export function Attempts({ attempts }: { attempts: readonly AttemptView[] }) {
           </p>
           <small>
             <Time atMs={beganAtMs} /> ·{' '}
-            {duration(endedAtMs === null ? ageOf(beganAtMs) : endedAtMs - beganAtMs)} · <code>{worker}</code>
+            {printAge(Math.max(0, endedAtMs === null ? ageOf(beganAtMs) : endedAtMs - beganAtMs))} ·{' '}
+            <code>{worker}</code>
           </small>
           {error && <p class="notice">{capitalized(error)}</p>}
         </li>

@@ -1,6 +1,7 @@
 import { describeTrend } from '../../../admin/model/kinds.ts'
 import type { Backlog } from '../../../admin/model.ts'
-import { amount, duration } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { amount } from '../format.ts'
 import { Time } from '../parts/basics.tsx'
 
 function directionOf({ changePerMinute }: Backlog): { arrow: string; tone: string } {
@@ -16,7 +17,7 @@ export function BacklogTrend({ backlog }: { backlog: Backlog }) {
       <b>
         {arrow} {amount(backlog.count)}
       </b>
-      <small>{describeTrend(backlog, duration)}</small>
+      <small>{describeTrend(backlog)}</small>
     </span>
   )
 }
@@ -37,7 +38,7 @@ export function BacklogNotice({ backlog }: { backlog: Backlog }) {
 function headlineOf({ count, changePerMinute, clearedInMs }: Backlog): string {
   const subject = `The backlog of ${amount(count)}`
   if (clearedInMs !== null)
-    return `${subject} will be cleared in ${duration(clearedInMs)} at the current rate.`
+    return `${subject} will be cleared in ${printAge(clearedInMs)} at the current rate.`
   if (changePerMinute === null) return `The backlog is ${amount(count)}.`
   return `${subject} ${changePerMinute > 0 ? 'is growing' : 'has not changed'}.`
 }

@@ -1,7 +1,8 @@
 import { NOUNS } from '../../../admin/model/kinds.ts'
 import type { FailureGroup, Groups } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { capitalized, duration } from '../format.ts'
+import { capitalized } from '../format.ts'
 import { ShareBar } from '../parts/charts.tsx'
 import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
@@ -36,7 +37,7 @@ export function FailureGroups({
             cell: ({ type, name }) => `${type ?? 'topic'} ${name}`,
           },
           { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={rows} /> },
-          { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
+          { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => printAge(oldestAgeMs) },
           {
             title: 'Action',
             kind: 'action',

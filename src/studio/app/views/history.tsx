@@ -1,4 +1,5 @@
-import { amount, duration } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { amount } from '../format.ts'
 import { Panel } from '../parts/basics.tsx'
 import { COUNT_SCALE, DURATION_SCALE, Plot } from '../parts/plot.tsx'
 import { Empty } from '../parts/states.tsx'
@@ -24,7 +25,7 @@ export function HistoryPanel({ id }: { id?: string }) {
             read={({ lagMs }) => lagMs}
             tone="warn"
             scale={DURATION_SCALE}
-            format={duration}
+            format={printAge}
           />
           <Plot title="Handled" history={history} read={({ handled }) => handled} tone="busy" {...COUNTS} />
           <Plot

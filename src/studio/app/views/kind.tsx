@@ -1,7 +1,8 @@
 import { describeLimits, lagsOf } from '../../../admin/model/kinds.ts'
 import type { KindView, Lag, Overview } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { amount, capitalized, duration } from '../format.ts'
+import { amount, capitalized } from '../format.ts'
 import { Facts, Panel } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href, type Params } from '../route.ts'
@@ -64,7 +65,7 @@ function Details({
             Type: capitalized(describeType(kind)),
             Workers: <Workers kind={kind} />,
             'Paused by': pausedBy,
-            Limits: describeLimits(kind, duration).join(', ') || null,
+            Limits: describeLimits(kind).join(', ') || null,
             'Former names': formerNames.join(', ') || null,
           }}
         />
@@ -98,7 +99,7 @@ function LagNotice({ lag: { lagMs, why, workId } }: { lag: Lag }) {
   return (
     <div class="notice warn">
       <p>
-        <b>Work has been waiting for {duration(lagMs)}.</b> {why}.
+        <b>Work has been waiting for {printAge(lagMs)}.</b> {why}.
       </p>
       {workId !== null && <a href={href('work', { id: workId })}>Show the oldest</a>}
     </div>

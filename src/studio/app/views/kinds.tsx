@@ -1,9 +1,10 @@
 import { describeLimits, lagsOf } from '../../../admin/model/kinds.ts'
 import { isNoteworthy } from '../../../admin/model/lag.ts'
 import type { KindView, Lag, WorkState } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { inboxSource } from '../../../messaging/consumer-id.ts'
 import { WORK_STATES } from '../../../work/rows/states.ts'
-import { amount, duration } from '../format.ts'
+import { amount } from '../format.ts'
 import { Badge, Panel } from '../parts/basics.tsx'
 import { Sparkline } from '../parts/charts.tsx'
 import { Loaded } from '../parts/states.tsx'
@@ -108,7 +109,7 @@ function Name({ kind }: { kind: KindView }) {
   return (
     <>
       <b>{kind.name}</b>
-      <small>{[describeType(kind), ...describeLimits(kind, duration)].join(' · ')}</small>
+      <small>{[describeType(kind), ...describeLimits(kind)].join(' · ')}</small>
     </>
   )
 }
@@ -117,7 +118,7 @@ function KindLag({ lag }: { lag: Lag | undefined }) {
   if (lag === undefined) return null
   return (
     <span title={lag.why}>
-      {isNoteworthy(lag) ? <Badge tone="warn">{duration(lag.lagMs)}</Badge> : duration(lag.lagMs)}
+      {isNoteworthy(lag) ? <Badge tone="warn">{printAge(lag.lagMs)}</Badge> : printAge(lag.lagMs)}
     </span>
   )
 }

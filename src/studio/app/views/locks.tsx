@@ -1,7 +1,8 @@
 import { matchesSearch } from '../../../admin/model/text.ts'
 import type { HeldLockView, LeaseView, LockEntryView } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { duration, formatCounted } from '../format.ts'
+import { formatCounted } from '../format.ts'
 import { Heading, Panel } from '../parts/basics.tsx'
 import { SearchBox } from '../parts/filters.tsx'
 import { Empty, Loaded, NotInstalled } from '../parts/states.tsx'
@@ -191,7 +192,7 @@ function LeaseScope({ scope, leases }: { scope: string; leases: readonly LeaseVi
             title: 'Expires in',
             kind: 'number',
             hint: 'Unless the holder renews it',
-            cell: ({ leftMs }) => duration(leftMs),
+            cell: ({ leftMs }) => printAge(leftMs),
           },
         ]}
       />
@@ -200,5 +201,5 @@ function LeaseScope({ scope, leases }: { scope: string; leases: readonly LeaseVi
 }
 
 function ifKnown(ms: number | null): string {
-  return ms === null ? 'unknown' : duration(ms)
+  return ms === null ? 'unknown' : printAge(ms)
 }

@@ -5,9 +5,10 @@ import type {
   OutboxView,
   WaitingMessage,
 } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { inboxSource } from '../../../messaging/consumer-id.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
-import { amount, capitalized, duration } from '../format.ts'
+import { amount, capitalized } from '../format.ts'
 import {
   Badge,
   Breadcrumb,
@@ -40,7 +41,7 @@ const LAG: Column<{ oldestAgeMs: number }> = {
   title: 'Lag',
   kind: 'number',
   hint: 'Age of the oldest waiting message',
-  cell: ({ oldestAgeMs }) => (oldestAgeMs > 0 ? duration(oldestAgeMs) : '–'),
+  cell: ({ oldestAgeMs }) => (oldestAgeMs > 0 ? printAge(oldestAgeMs) : '–'),
 }
 
 export function OutboxScreen({ params }: { params: Params }) {

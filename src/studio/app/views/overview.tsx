@@ -1,8 +1,9 @@
 import { isNoteworthy, type Lag, USUAL_LAG_MS } from '../../../admin/model/lag.ts'
 import type { BlockingSession, Overview, Warning } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { type Figures, isLagUnknown, statsOf } from '../figures.ts'
-import { amount, capitalized, duration, formatCounted } from '../format.ts'
+import { amount, capitalized, formatCounted } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -138,7 +139,7 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
         columns={[
           { title: 'Work', kind: 'id', cell: ({ subject }) => subject },
           { title: 'Cause', kind: 'text', cell: ({ why }) => why },
-          { title: 'Lag', kind: 'number', cell: ({ lagMs }) => duration(lagMs) },
+          { title: 'Lag', kind: 'number', cell: ({ lagMs }) => printAge(lagMs) },
         ]}
       />
     </Panel>
@@ -173,7 +174,7 @@ function Blocker({ session }: { session: BlockingSession }) {
   const facts = [
     user && `user ${user}`,
     state,
-    transactionAgeMs !== null && `open for ${duration(transactionAgeMs)}`,
+    transactionAgeMs !== null && `open for ${printAge(transactionAgeMs)}`,
   ]
   return (
     <div class="notice bad">
@@ -228,7 +229,7 @@ function Tiles({ overview }: { overview: Overview }) {
           const whyMissing = isUnknown
             ? 'None here; the broker is not measured'
             : 'Not available in this store'
-          const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
+          const text = count && (figure === 'lagMs' ? printAge(count.value) : amount(count))
           return (
             <a
               key={figure}

@@ -1,5 +1,6 @@
 import type { ConflictSelection, ConflictSummary } from '../../../admin/model.ts'
-import { amount, duration } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { amount } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Chips, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
@@ -17,7 +18,7 @@ const DECISIONS: Record<ConflictSummary['decision'], string> = {
 
 export function ReplicasScreen({ params }: { params: Params }) {
   const read = useRead('replicas')
-  const ago = (ms: number | null) => (ms === null ? 'never' : `${duration(ms)} ago`)
+  const ago = (ms: number | null) => (ms === null ? 'never' : `${printAge(ms)} ago`)
   return (
     <>
       <Heading title="Replicas">
@@ -33,7 +34,7 @@ export function ReplicasScreen({ params }: { params: Params }) {
                 'Maximum staleness':
                   staleMs === null
                     ? 'unknown until this replica has pulled from every peer'
-                    : duration(staleMs),
+                    : printAge(staleMs),
               }}
             />
             <Panel title="Peers" hint="A replica has caught up when it has all of its peer’s changes">

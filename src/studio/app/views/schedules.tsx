@@ -1,6 +1,6 @@
 import type { ScheduleView } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { duration } from '../format.ts'
 import { Badge, Heading, Time } from '../parts/basics.tsx'
 import { PageLinks } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
@@ -77,6 +77,6 @@ function buttonsOf({ name, isInUse, isPaused, pausedBy }: ScheduleView) {
 function nextRun({ kind, nextAtMs, lagMs, isPaused, pausedBy }: ScheduleView) {
   if (pausedBy !== null) return <Badge tone="warn">Paused</Badge>
   if (isPaused) return <Badge tone="warn">Waits while {kind} is paused</Badge>
-  if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {duration(lagMs)}</Badge>
+  if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {printAge(lagMs)}</Badge>
   return nextAtMs !== null && <Time atMs={nextAtMs} />
 }

@@ -1,7 +1,9 @@
 /** The parts that show all stores of `createShards`. Every other view shows the store that the URL names. */
+
 import type { FoundItems, Overview } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { isLagUnknown, statsOf } from '../figures.ts'
-import { amount, duration } from '../format.ts'
+import { amount } from '../format.ts'
 import { Panel } from '../parts/basics.tsx'
 import { Table } from '../parts/table.tsx'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
@@ -38,7 +40,7 @@ function describeState(overview: Overview): string {
   const { lagMs } = statsOf(overview)
   if (lagMs === null || overview.failures === null) return 'Its tables cannot be read'
   const warnings = overview.warnings.filter(({ level }) => level === 'warning').length
-  const lag = isLagUnknown(overview) ? 'unknown' : duration(lagMs.value)
+  const lag = isLagUnknown(overview) ? 'unknown' : printAge(lagMs.value)
   return `Failures: ${amount(overview.failures.total)} · Lag: ${lag} · Warnings: ${warnings}`
 }
 

@@ -1,5 +1,6 @@
 import type { TimelineEntry, WorkDetailsView } from '../../../admin/model.ts'
-import { capitalized, duration, formatCounted } from '../format.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { capitalized, formatCounted } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
@@ -80,10 +81,10 @@ function Call({ entry, item }: { entry: TimelineEntry; item: WorkDetailsView }) 
       <Bar
         from={fraction(beganAtMs)}
         to={fraction(endMs)}
-        title={`Began ${duration(beganAtMs - item.startedAtMs)} after the start`}
+        title={`Began ${printAge(Math.max(0, beganAtMs - item.startedAtMs))} after the start`}
       />
       <span class="muted" title="Duration of the call">
-        {endMs > beganAtMs && duration(endMs - beganAtMs)}
+        {endMs > beganAtMs && printAge(endMs - beganAtMs)}
       </span>
     </li>
   )

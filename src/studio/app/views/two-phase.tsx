@@ -1,5 +1,6 @@
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { capitalized, duration } from '../format.ts'
+import { capitalized } from '../format.ts'
 import { Badge, Heading, Panel } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -53,7 +54,7 @@ export function TwoPhaseScreen() {
                     ),
                   },
                   { title: 'Holds locks in', cell: ({ preparedAt }) => preparedAt.join(', ') || '–' },
-                  { title: 'Age', kind: 'number', cell: ({ ageMs }) => duration(ageMs) },
+                  { title: 'Age', kind: 'number', cell: ({ ageMs }) => printAge(ageMs) },
                   {
                     title: 'Action',
                     kind: 'action',

@@ -1,7 +1,8 @@
 import { NOUNS } from '../../../admin/model/kinds.ts'
 import type { SagaDeadLetter, WorkDetailsView } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
-import { capitalized, duration } from '../format.ts'
+import { capitalized } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
@@ -48,10 +49,10 @@ function Details({ item }: { item: WorkDetailsView }) {
             Due: item.dueAtMs ? <Time atMs={item.dueAtMs} /> : null,
             'First attempt':
               first?.number === 1
-                ? `after ${duration(Math.max(0, first.beganAtMs - item.startedAtMs))}`
+                ? `after ${printAge(Math.max(0, first.beganAtMs - item.startedAtMs))}`
                 : null,
             Ended: item.endedAtMs && <Time atMs={item.endedAtMs} />,
-            Duration: item.durationMs === null ? null : duration(item.durationMs),
+            Duration: item.durationMs === null ? null : printAge(item.durationMs),
             Parent: parentId && <a href={href('work', { id: parentId })}>{parentId}</a>,
             Cancellation: item.cancelRequested ? 'requested' : null,
           }}

@@ -1,10 +1,10 @@
 import { NOUNS } from '../../../admin/model/kinds.ts'
 import type { KindView, ListedWork, WorkAction, WorkSelection, WorkSummary } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { isForward } from '../../../work/rows/states.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { Bulk } from '../actions/bulk.tsx'
 import { useSelection } from '../actions/selection.ts'
-import { duration } from '../format.ts'
 import { Heading, Time } from '../parts/basics.tsx'
 import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
@@ -134,7 +134,7 @@ export function WorkTable({ work, selection, showsNames = true }: WorkTableProps
       title: 'Duration',
       kind: 'number',
       hint: 'For a running job, how long the current attempt has been running',
-      cell: ({ durationMs }) => (durationMs === null ? null : duration(durationMs)),
+      cell: ({ durationMs }) => (durationMs === null ? null : printAge(durationMs)),
     },
     { title: 'Created', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
     { title: 'Next', kind: 'number', hint: 'When it runs next', cell: nextTime },
