@@ -55,7 +55,7 @@ export async function readFailures(read: ReadPart): Promise<Groups<FailureGroup>
   }
 }
 
-export async function groupFailures(
+async function groupFailures(
   reader: BoundedReader,
   kind: FailureGroup['kind'],
 ): Promise<Groups<FailureGroup>> {

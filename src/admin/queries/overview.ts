@@ -1,28 +1,17 @@
 import { errorText } from '../../core/errors/error-text.ts'
 import { type HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { readGroupStats } from '../../messaging/queue/stats.ts'
 import type { Store } from '../../store/store.ts'
 import type { DeliveryOverview, Overview, Warning } from '../model.ts'
 import { type BoundedReader, type Context, exactReader, type ReadPart } from '../paging/reader.ts'
-import { listBlockers, readDatabase } from './database.ts'
-import { readOutboxes, readParkedGroups } from './delivery.ts'
-import { readFailures } from './failures.ts'
-import { readLags } from './lag.ts'
+import { readDatabase } from './database.ts'
+import { readBacklogs, readFigures } from './figures.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
-import { readPausedSchedules } from './schedules.ts'
-import {
-  type PreparedStatus,
-  readPrepared,
-  readTransactions,
-  readTwoPhase,
-  type TwoPhaseStatus,
-} from './two-phase.ts'
+import { type PreparedStatus, readPrepared, readTransactions, type TwoPhaseStatus } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
 import { readUses, usesOrAll } from './uses.ts'
 import { countFailing } from './work-counts.ts'
 import { withoutRunner } from './work-list.ts'
-import { readWorkers } from './workers.ts'
 
 const DAY_MS = 86_400_000
 
@@ -49,6 +38,8 @@ export async function readOverview(context: Context): Promise<Overview> {
   const external = context.locks && (await listLocks(context).catch(unreadable('lock')))
   const readAll = async (read: ReadPart, store: Store) => ({
     ...(await readFigures(read)),
+    failing: await read(countFailing, 'work'),
+    conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
     held: context.locks ? external : await read((reader) => listLocks(inReader(context, reader)), 'lock'),
     unattended: await findUnattended(read),
     prepared: await readPrepared(store),
@@ -126,30 +117,6 @@ async function findUnattended(read: ReadPart): Promise<Warning[]> {
   return found
 }
 
-async function readFigures(read: ReadPart) {
-  const workers = (await read(readWorkers, 'lease')) ?? []
-  return {
-    logs: await read(({ store }) => readTwoPhase(store), 'two-phase'),
-    ...(await readBacklogs(read)),
-    blockers: (await read(listBlockers, 'sessions')) ?? [],
-    paused: workers.filter(({ pausedBy }) => pausedBy !== null),
-    pausedSchedules: (await read(readPausedSchedules, 'work')) ?? [],
-    hasBrokerConsumers: workers.some(({ usesBroker }) => usesBroker),
-    failing: await read(countFailing, 'work'),
-    lags: await readLags(read),
-    failures: await readFailures(read),
-    conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
-  }
-}
-
 export async function readDelivery(store: Store, read: ReadPart): Promise<DeliveryOverview> {
   return { ...(await readBacklogs(read)), nowMs: (await exactReader(store)).nowMs }
-}
-
-async function readBacklogs(read: ReadPart): Promise<Omit<DeliveryOverview, 'nowMs'>> {
-  return {
-    outboxes: await read(readOutboxes, 'outbox'),
-    queueGroups: await read((reader) => readGroupStats(reader.store), 'queue'),
-    parked: await read(readParkedGroups, 'inbox'),
-  }
 }

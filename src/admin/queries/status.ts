@@ -1,32 +1,17 @@
 /** Reads the data for `holdfast status`. The counts are exact, because alerts compare them with limits. */
 
-import { type QueueGroupStats, readGroupStats } from '../../messaging/queue/stats.ts'
 import { type LeaseInfo, listLeases } from '../../primitives/lease/list.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import type {
-  BlockingSession,
-  FailureGroup,
-  KindView,
-  Lag,
-  OutboxView,
-  ParkedView,
-  PausedSchedule,
-  WorkerView,
-} from '../model.ts'
-import { exactReader } from '../paging/reader.ts'
-import { listBlockers } from './database.ts'
-import { readOutboxes, readParkedGroups } from './delivery.ts'
-import { groupFailures } from './failures.ts'
+import type { FailureGroup, KindView, OutboxView, Overview, ParkedView, QueueGroupView } from '../model.ts'
+import { type BoundedReader, exactReader } from '../paging/reader.ts'
+import { readFigures } from './figures.ts'
 import { readKinds } from './kinds.ts'
-import { readLags } from './lag.ts'
-import { readPausedSchedules } from './schedules.ts'
-import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
+import { type PreparedStatus, readPrepared, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 import { unlessDropped } from './unless-dropped.ts'
 import { readUses, usesOrAll } from './uses.ts'
 import { readInFlight, type WorkInFlight } from './work-in-flight.ts'
-import { readWorkers } from './workers.ts'
 
 interface RetriedGroup {
   /** The consumer group, as `inbox/<group>`. */
@@ -36,19 +21,15 @@ interface RetriedGroup {
   readonly maxAttempts: number
 }
 
-export interface Status {
+export interface Status
+  extends Pick<Overview, 'lags' | 'usesMessages' | 'blockers' | 'paused' | 'pausedSchedules'> {
   readonly kinds: readonly KindView[]
-  readonly lags: readonly Lag[]
-  readonly usesMessages: boolean
   readonly outboxes: readonly OutboxView[]
-  readonly queueGroups: readonly QueueGroupStats[]
+  readonly queueGroups: readonly QueueGroupView[]
   readonly retried: readonly RetriedGroup[]
   readonly parked: readonly ParkedView[]
   readonly leases: readonly LeaseInfo[]
   readonly failures: readonly FailureGroup[]
-  readonly blockers: readonly BlockingSession[]
-  readonly paused: readonly WorkerView[]
-  readonly pausedSchedules: readonly PausedSchedule[]
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
@@ -59,25 +40,22 @@ export interface Status {
 /** @throws SCHEMA_VERSION_MISMATCH if the database was never migrated */
 export async function readStatus(store: Store): Promise<Status> {
   await store.read(sql`select 1 from ${store.table('schema')}`)
-  const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => (await unlessDropped(read)) ?? []
   const reader = await exactReader(store)
+  const read = async <T>(work: (reader: BoundedReader) => Promise<T>) =>
+    (await unlessDropped(() => work(reader))) ?? null
+  const { outboxes, queueGroups, parked, failures, logs, hasBrokerConsumers, ...figures } =
+    await readFigures(read)
   return {
-    kinds: await part(() => readKinds(reader)),
-    lags: await readLags((work) => part(() => work(reader))),
+    ...figures,
+    kinds: (await read(readKinds)) ?? [],
     usesMessages: (await usesOrAll(readUses(store))).usesMessages,
-    outboxes: await part(() => readOutboxes(reader)),
-    queueGroups: await part(() => readGroupStats(store)),
-    retried: await part(() => readRetried(store)),
-    parked: await part(() => readParkedGroups(reader)),
-    leases: await part(() => listLeases(store)),
-    failures: [
-      ...(await part(async () => [...(await groupFailures(reader, 'dead-letters')).groups])),
-      ...(await part(async () => [...(await groupFailures(reader, 'work')).groups])),
-    ].sort((a, b) => b.count.value - a.count.value),
-    blockers: await listBlockers(reader),
-    paused: (await part(() => readWorkers(reader))).filter(({ pausedBy }) => pausedBy !== null),
-    pausedSchedules: await part(() => readPausedSchedules(reader)),
-    twoPhase: await part(() => readTwoPhase(store)),
+    outboxes: outboxes ?? [],
+    queueGroups: queueGroups ?? [],
+    retried: (await read(() => readRetried(store))) ?? [],
+    parked: parked ?? [],
+    leases: (await read(() => listLeases(store))) ?? [],
+    failures: failures?.groups ?? [],
+    twoPhase: logs ?? [],
     prepared: await readPrepared(store),
     unattended: await readUnattended(store),
     work: await unlessDropped(() => readInFlight(store)),
