@@ -49,7 +49,7 @@ describe.each(inThisRun(storeKinds))('failed work on %s', (kind) => {
     await worker.drain()
 
     const groups = (await admin.overview()).failures?.groups ?? []
-    const reason = expect.stringMatching(/^step "send" failed: connect ECONNREFUSED 127/)
+    const reason = expect.stringMatching(/^connect ECONNREFUSED 127/)
     expect(groups).toMatchObject([{ kind: 'work', name: 'send-mail', count: exactly(5), reason }])
     // Each saga logs the failure of its step, and then its own.
     expect(lines.map((line) => line.includes('ECONNREFUSED'))).toEqual(Array(2 * 5).fill(true))
