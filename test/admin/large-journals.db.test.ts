@@ -51,3 +51,15 @@ it('lists, shows and previews work without loading its large values, and a retry
   await worker.drain()
   expect(await handle.result()).toBe(LARGE.length)
 })
+
+it('does not list each wait of a wide saga', async () => {
+  const { hf } = await freshShop('sqlite')
+  const names = Array.from({ length: 200 }, (_, i) => `${'approval-'.repeat(10)}${i}`)
+  const poll = hf.saga('poll', (s) => Promise.all(names.map((name) => s.receive(name))))
+  await poll.start(hf, undefined)
+  const worker = hf.worker([poll])
+  await worker.start()
+  await expect
+    .poll(async () => (await createAdmin(hf).work())?.items[0]?.why)
+    .toBe('It is waiting for many calls')
+})

@@ -11,7 +11,7 @@ import type { JournalTree } from '../../work/replay/restart/journal-tree.ts'
 import { inIndex } from '../../work/rows/conditions.ts'
 import type { ItemResult } from '../model.ts'
 import { readJournals } from '../queries/journals.ts'
-import { waitsOf } from '../queries/work-summaries.ts'
+import { LIMITED_WAITS, waitsOf } from '../queries/work-summaries.ts'
 import type { Item, Selected } from './items.ts'
 
 export async function previewWork(
@@ -69,7 +69,7 @@ export async function previewSignal(
 ): Promise<Omit<Selected, 'note'>> {
   const ids = items.map(([id]) => id)
   const rows = await store.read<{ id: string; waits: string | null }>(sql`
-    select id, waits
+    select id, ${LIMITED_WAITS}
     from ${store.table('work')}
     where ${store.dialect.isOneOf(sql`id`, 'text', ids)}
     order by id`)

@@ -241,7 +241,7 @@ function selectWindow(
       ${sql.raw(`${name} as origin, ${kind} as body, coalesce(octet_length(${kind}), 0) as size`)}
     from (${merged(scan, columns, { after, limit: maxRows + 1 })}) as s`
   const isTooLarge = sql`size > ${CONTENT_BYTES_MAX}`
-  const searchedSize = sql`case when ${isTooLarge} then 0 else size end`
+  const searchedSize = sql`(case when ${isTooLarge} then 0 else size end + octet_length(words))`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
   const lower = (value: Sql) => sql`lower(${bytewise(store, value)})`
   const content = sql`

@@ -16,7 +16,7 @@ import { isCancelRequested } from '../../work/rows/signals.ts'
 import { hasEnded, type Wait } from '../../work/rows/states.ts'
 import { NOUNS } from '../model/kinds.ts'
 import type { WorkState, WorkSummary, WorkWait } from '../model.ts'
-import { toReason } from '../paging/content.ts'
+import { limited, TOO_LARGE, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { typeOf } from './work-types.ts'
 
@@ -44,6 +44,9 @@ interface SummaryRow
   readonly state: WorkState
   readonly waits_for: WorkWait | null
 }
+
+/** Selects the column `waits` for a read of many items, because a wide saga has an entry for each branch. */
+export const LIMITED_WAITS = limited('waits', 16_384)
 
 /** Returns the items that exist, in the order of `ids`. */
 export async function summarizeWork(reader: BoundedReader, ids: readonly string[]): Promise<WorkSummary[]> {
@@ -90,7 +93,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
     select
       id, name, kind,
       coalesce(work_key, dedup_key) as work_key,
-      parent_id, reason, cause, waits, crashes,
+      parent_id, reason, cause, ${LIMITED_WAITS}, crashes,
       ${currentState(store)} as state,
       ${currentWait(store)} as waits_for,
       due_at_ms, held_epoch, started_at_ms, claimed_at_ms, ended_at_ms,
@@ -149,9 +152,9 @@ export function failureOf(store: Store): Sql {
   )`
 }
 
-/** Parses the column `waits`. */
+/** Parses the column `waits`. Returns none if `LIMITED_WAITS` has left them out. */
 export function waitsOf(stored: string | null): Wait[] {
-  return JSON.parse(stored ?? '[]')
+  return stored === null || stored === TOO_LARGE ? [] : JSON.parse(stored)
 }
 
 const WAIT_PHRASES: Readonly<Record<WorkWait, (name: string) => string>> = {
@@ -169,6 +172,7 @@ export const NOT_DETERMINISTIC =
 
 /** Returns the words that follow "waits for". */
 export function describeWaits(stored: string | null): string {
+  if (stored === TOO_LARGE) return 'many calls'
   return waitsOf(stored)
     .map((wait) => WAIT_PHRASES[wait.for](wait.name))
     .join(', ')
