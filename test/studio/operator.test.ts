@@ -155,6 +155,7 @@ describe('a page shows the true state', () => {
     await page.getByRole('button', { name: /^Pause 1/ }).click()
     await see('Finished:')
     await go('schedules')
+    await see('Work that runs on a schedule')
     await act('Resume', 'Resume 1 schedule')
     await act('Pause', 'Pause 1 schedule')
     await go('overview')
