@@ -10,7 +10,7 @@ import { decide, type OperatorRequest } from '../../work/operator/operator-actio
 import type { JournalTree } from '../../work/replay/restart/journal-tree.ts'
 import { inIndex } from '../../work/rows/conditions.ts'
 import type { ItemResult } from '../model.ts'
-import { readJournals } from '../queries/journals.ts'
+import { readJournals } from '../paging/journals.ts'
 import { LIMITED_WAITS, waitsOf } from '../queries/work-summaries.ts'
 import type { Item, Selected } from './items.ts'
 
