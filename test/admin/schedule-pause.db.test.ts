@@ -44,7 +44,7 @@ describe.each(inThisRun(storeKinds))('the pause of a schedule on %s', (kind) => 
   it('is reported for a schedule that starts a job, and does not lift the pause of that job', async () => {
     const { hf, url } = await freshShop(kind)
     const admin = createAdmin(hf)
-    const mail = hf.job('mail', () => {})
+    const mail = hf.job('mail', (_tick: Date) => {})
     await hf.worker([hf.cron('sweep', '@daily', mail)]).drain()
     await admin.run({ action: 'schedules.pause', filter }, ANN)
     expect(await admin.overview()).toMatchObject({

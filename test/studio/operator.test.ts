@@ -164,7 +164,7 @@ describe('a page shows the true state', () => {
 
   it('tells the pause of a schedule from that of the job which it starts', async () => {
     const { hf } = shop
-    const mail = hf.job('mail', () => {})
+    const mail = hf.job('mail', (_tick: Date) => {})
     await hf.worker([hf.cron('digest', DISTANT_CRON, mail)]).start()
     await createAdmin(hf).run({ action: 'workers.pause', filter: { name: 'mail' } }, ANN)
     await open('schedules')
