@@ -1,6 +1,6 @@
 /**
- * The actions that unblock or pause work. They apply to failing messages, workers, blocking database
- * sessions, fences and the decisions of two-phase commits.
+ * The actions that unblock work. They apply to failing messages, blocking database sessions, fences and the
+ * decisions of two-phase commits.
  */
 
 import { parseError } from '../../core/error-record.ts'
@@ -8,7 +8,6 @@ import { ascendingUuid } from '../../core/text/uuid.ts'
 import { outboxOf } from '../../messaging/dead-letters/source.ts'
 import { wakeRelays } from '../../messaging/local-relays.ts'
 import { deleteFence, findFence } from '../../primitives/fence/stored-fences.ts'
-import { pauseScope, resumeScope } from '../../primitives/lease/pause.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { findLogId, markFinished } from '../../two-phase/decision-log.ts'
@@ -18,7 +17,6 @@ import { COUNT_MAX, type Context } from '../paging/reader.ts'
 import { readBlockers, TRANSACTION_OF_SESSION, WAITS_FOR_STANDBY } from '../queries/database.ts'
 import { listMessages, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
-import { readWorkers } from '../queries/workers.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 
 /** Builds the targets of an action that changes one item at a time. `change` returns false to skip the item. */
@@ -46,24 +44,40 @@ export function failingMessages(
     const address = parseAddress(id)
     return address && read((reader) => showMessage(reader, address))
   }
-  async function select(): Promise<Item[]> {
-    const found: (WaitingMessage | null | undefined)[] = []
-    for (const id of ids ?? []) found.push(await show(id))
-    for (const state of ids === undefined ? (['parked', 'blocked'] as const) : []) {
-      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
-      found.push(...(page?.items ?? []))
+  const { search, ...fields } = filter
+  async function find(): Promise<{ found: WaitingMessage[]; note: string | null }> {
+    const found: WaitingMessage[] = []
+    if (ids !== undefined && search === undefined) {
+      for (const id of ids) {
+        const message = await show(id)
+        if (message) found.push(message)
+      }
+      return { found, note: null }
     }
-    const matches = (message: WaitingMessage) =>
-      Object.entries(filter).every(([name, value]) => value === undefined || message[name as 'key'] === value)
-    return found.flatMap((message): Item[] =>
-      message?.reason != null && matches(message) ? [[message.id, '']] : [],
-    )
+    let note: string | null = null
+    for (const state of filter.state ? [filter.state] : (['parked', 'blocked'] as const)) {
+      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
+      found.push(...(page?.items ?? []).filter(({ id }) => ids?.includes(id) ?? true))
+      note ??= page?.note ?? null
+    }
+    return { found, note }
   }
+  const applies = (message: WaitingMessage) =>
+    message.reason !== null &&
+    message.request !== 'give-up' &&
+    Object.entries(fields).every(([name, value]) => message[name as keyof typeof fields] === value)
   return {
-    ...oneByOne(select, (id) => {
-      const address = parseAddress(id) as MessageAddress
-      return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
-    }),
+    ...oneByOne(
+      async () => [],
+      (id) => {
+        const address = parseAddress(id) as MessageAddress
+        return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
+      },
+    ),
+    async select() {
+      const { found, note } = await find()
+      return { items: found.filter(applies).map(({ id }) => [id, '']), note }
+    },
     async labels(some) {
       const labels = new Map<string, string>()
       for (const id of some) {
@@ -131,34 +145,6 @@ async function changeBlocked(
   )
   wakeRelays(store, name)
   return isChanged
-}
-
-/** Returns the targets that pause workers on behalf of `actor`, or resume them if `actor` is null. */
-export function workers(
-  { store, read }: Context,
-  { ids, name }: { readonly ids?: readonly string[]; readonly name?: string },
-  actor: string | null,
-): Targets {
-  const targets = oneByOne(
-    async () =>
-      ((await read(readWorkers)) ?? [])
-        .filter(
-          (worker) =>
-            (ids?.includes(worker.id) ?? true) &&
-            [worker.name, ...worker.formerNames].includes(name ?? worker.name),
-        )
-        .filter(({ pausedBy }) => (pausedBy === null) === (actor !== null))
-        .map(({ id }) => [id, '']),
-    (id) => (actor === null ? resumeScope(store, id) : pauseScope(store, id, actor)),
-  )
-  const labels = async () =>
-    new Map(
-      (await read(readWorkers))?.map(({ id, name, topic }) => [
-        id,
-        topic === null ? name : `${name} of ${topic}`,
-      ]),
-    )
-  return { ...targets, labels }
 }
 
 /**

@@ -13,7 +13,7 @@ export interface FailureGroup {
   readonly name: string
   /** A short hash of the names and codes of the error. Filters accept it. */
   readonly cause: string
-  /** The innermost cause of the newest item, in one line. */
+  /** The innermost cause of the newest item, in one line. It names the failed call only if the group has one item. */
   readonly reason: string
   /** True if the newest item is stuck, and has therefore not ended. */
   readonly isStuck: boolean
@@ -122,6 +122,15 @@ export interface ScheduleView {
   readonly lagMs: number
   /** True if an operator has paused the schedule, or its kind. */
   readonly isPaused: boolean
+  /** The operator who has paused the schedule. Null if it only waits for the paused job or saga that it starts. */
+  readonly pausedBy: string | null
+  /** True if a running worker declares the schedule, so that it cannot be retired. */
+  readonly isInUse: boolean
+}
+
+export interface PausedSchedule {
+  readonly name: string
+  readonly pausedBy: string
 }
 
 /**

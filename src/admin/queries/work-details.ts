@@ -1,13 +1,14 @@
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { sql } from '../../store/sql/sql.ts'
 import { decide, failingCalls, SKIPPED } from '../../work/operator/operator-actions.ts'
-import { type JournalTree, readTrees } from '../../work/replay/restart/journal-tree.ts'
+import type { JournalTree } from '../../work/replay/restart/journal-tree.ts'
 import type { FailedAttempt } from '../../work/rows/failed-attempts.ts'
 import { callerOf, JOB_CALL, parseIdentity, RECEIPT_PATH, STAGE } from '../../work/rows/rows.ts'
 import { IS_APPLICATION_SIGNAL, isPastNoReturn, readReceived } from '../../work/rows/signals.ts'
 import { isForward } from '../../work/rows/states.ts'
 import type { AttemptView, ContentOrigin, WorkAction, WorkDetailsView, WorkSummary } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
+import { readJournal } from '../paging/journals.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
 import { beginOfAttempt, summarizeWork, waitsOf } from './work-summaries.ts'
@@ -62,7 +63,7 @@ export async function readWorkDetails(reader: BoundedReader, given: string): Pro
   // Read the whole journal only for failed, stuck and retrying items. The actions available for other items
   // do not depend on it.
   const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
-  const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
+  const tree = needsJournal ? await readJournal(reader.store, id) : undefined
   const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
     .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
     .map(({ step, caller, result }) => ({
@@ -113,7 +114,7 @@ function actionsOf(
   const mayGoBack =
     endedAtMs === null
       ? isForward(state) && waitsFor === 'code'
-      : parentId === null && Number(row.is_erased) === 0
+      : type === 'saga' && parentId === null && Number(row.is_erased) === 0
   const applies: Record<WorkAction, boolean> = {
     'work.run': state === 'scheduled',
     'work.retry': isOpen('work.retry') || isRetrying || mayGoBack,

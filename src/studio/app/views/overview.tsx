@@ -1,8 +1,9 @@
 import { isNoteworthy, type Lag, USUAL_LAG_MS } from '../../../admin/model/lag.ts'
 import type { BlockingSession, Overview, Warning } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { type Figures, isLagUnknown, statsOf } from '../figures.ts'
-import { amount, capitalized, duration, formatCounted } from '../format.ts'
+import { amount, capitalized, formatCounted } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -18,6 +19,7 @@ const TILES: readonly {
   figure: keyof Figures
   title: string
   meaning: string
+  /** Only the lag has no fixed link. */
   link?: string
   tone: Tone
   maxUsual?: number
@@ -40,12 +42,14 @@ const TILES: readonly {
     figure: 'work',
     title: 'Needs repair',
     meaning: 'Stuck or failed work, except refusals',
+    link: href('work', { needsRepair: 'true' }),
     tone: 'bad',
   },
   {
     figure: 'retrying',
     title: 'Retrying',
     meaning: 'Work whose last attempt failed',
+    link: href('work', { waitsFor: 'retry' }),
     tone: 'warn',
   },
   {
@@ -84,6 +88,14 @@ export function OverviewScreen({ read }: { read: Read<Overview> }) {
                   The {type} “{name}” was paused by {pausedBy}.
                 </p>
                 <ActionButton action="workers.resume" filter={{ ids: [id] }} />
+              </div>
+            ))}
+            {overview.pausedSchedules.map(({ name, pausedBy }) => (
+              <div key={name} class="notice warn">
+                <p>
+                  The schedule “{name}” was paused by {pausedBy}.
+                </p>
+                <ActionButton action="schedules.resume" filter={{ name }} />
               </div>
             ))}
             {overview.warnings.map((warning) => (
@@ -127,7 +139,7 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
         columns={[
           { title: 'Work', kind: 'id', cell: ({ subject }) => subject },
           { title: 'Cause', kind: 'text', cell: ({ why }) => why },
-          { title: 'Lag', kind: 'number', cell: ({ lagMs }) => duration(lagMs) },
+          { title: 'Lag', kind: 'number', cell: ({ lagMs }) => printAge(lagMs) },
         ]}
       />
     </Panel>
@@ -162,7 +174,7 @@ function Blocker({ session }: { session: BlockingSession }) {
   const facts = [
     user && `user ${user}`,
     state,
-    transactionAgeMs !== null && `open for ${duration(transactionAgeMs)}`,
+    transactionAgeMs !== null && `open for ${printAge(transactionAgeMs)}`,
   ]
   return (
     <div class="notice bad">
@@ -192,14 +204,9 @@ function Blocker({ session }: { session: BlockingSession }) {
 
 function Tiles({ overview }: { overview: Overview }) {
   const figures = statsOf(overview)
-  const isStuck = Boolean(overview.failing?.stuck.value)
-  const compensations = overview.failing?.compensating.value ?? 0
-  const onlyCompensations = compensations > 0 && compensations === overview.failing?.retrying.value
-  const links: Partial<Record<keyof Figures, string>> = {
-    lagMs: overview.lags[0] ? hrefOfLag(overview.lags[0]) : href(overview.usesMessages ? 'outbox' : 'work'),
-    work: href('work', { state: isStuck ? 'stuck' : 'failed' }),
-    retrying: href('work', { state: onlyCompensations ? 'compensating' : 'retrying' }),
-  }
+  const lagLink = overview.lags[0]
+    ? hrefOfLag(overview.lags[0])
+    : href(overview.usesMessages ? 'outbox' : 'work')
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value
   const inDoubt = twoPhase
@@ -222,11 +229,11 @@ function Tiles({ overview }: { overview: Overview }) {
           const whyMissing = isUnknown
             ? 'None here; the broker is not measured'
             : 'Not available in this store'
-          const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
+          const text = count && (figure === 'lagMs' ? printAge(count.value) : amount(count))
           return (
             <a
               key={figure}
-              href={links[figure] ?? link ?? href('overview')}
+              href={link ?? lagLink}
               class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
             >
               <h2>{title}</h2>

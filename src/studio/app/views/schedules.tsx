@@ -1,10 +1,11 @@
 import type { ScheduleView } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { duration } from '../format.ts'
 import { Badge, Heading, Time } from '../parts/basics.tsx'
+import { PageLinks } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
-import { href, hrefWith, type Params, pick } from '../route.ts'
+import { href, type Params, pick } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
 const OVERDUE_MS = 60_000
@@ -22,11 +23,9 @@ export function SchedulesScreen({ params }: { params: Params }) {
           {(schedules) => (
             <>
               <ScheduleTable schedules={schedules.slice(0, PAGE_SIZE)} />
-              {schedules.length > PAGE_SIZE && (
+              {(schedules.length > PAGE_SIZE || params.after) && (
                 <footer class="pager">
-                  <a class="button" href={hrefWith({ after: schedules[PAGE_SIZE - 1]?.name })}>
-                    Next page
-                  </a>
+                  <PageLinks next={schedules.length > PAGE_SIZE ? schedules[PAGE_SIZE - 1]?.name : null} />
                 </footer>
               )}
             </>
@@ -59,24 +58,25 @@ export function ScheduleTable({ schedules }: { schedules: readonly ScheduleView[
             ),
         },
         { title: 'Next run', kind: 'number', cell: nextRun },
-        {
-          title: 'Action',
-          kind: 'action',
-          cell: ({ name, isPaused }) => (
-            <>
-              <ActionButton action="schedules.retire" filter={{ name }} />{' '}
-              <ActionButton action={isPaused ? 'schedules.resume' : 'schedules.pause'} filter={{ name }} />{' '}
-              <ActionButton action="schedules.run" filter={{ name }} />
-            </>
-          ),
-        },
+        { title: 'Action', kind: 'action', cell: buttonsOf },
       ]}
     />
   )
 }
 
-function nextRun({ nextAtMs, lagMs, isPaused }: ScheduleView) {
-  if (isPaused) return <Badge tone="warn">Paused</Badge>
-  if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {duration(lagMs)}</Badge>
+function buttonsOf({ name, isInUse, isPaused, pausedBy }: ScheduleView) {
+  return (
+    <>
+      {!isInUse && <ActionButton action="schedules.retire" filter={{ name }} />}{' '}
+      <ActionButton action={pausedBy === null ? 'schedules.pause' : 'schedules.resume'} filter={{ name }} />{' '}
+      {!isPaused && <ActionButton action="schedules.run" filter={{ name }} />}
+    </>
+  )
+}
+
+function nextRun({ kind, nextAtMs, lagMs, isPaused, pausedBy }: ScheduleView) {
+  if (pausedBy !== null) return <Badge tone="warn">Paused</Badge>
+  if (isPaused) return <Badge tone="warn">Waits while {kind} is paused</Badge>
+  if (lagMs > OVERDUE_MS) return <Badge tone="warn">Overdue by {printAge(lagMs)}</Badge>
   return nextAtMs !== null && <Time atMs={nextAtMs} />
 }
