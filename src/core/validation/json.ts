@@ -15,12 +15,17 @@ import { NESTING_MAX, TOO_DEEP } from './nesting.ts'
  * - `undefined` as the payload or as an array element
  * - arrays with named properties, class instances such as Map and Set, and circular references
  * - strings with NUL or unpaired surrogates
- * - more than `NESTING_MAX` levels
+ * - more than `maxLevels` levels
  * - output longer than `limitBytes` in UTF-8
  *
  * @throws PAYLOAD_INVALID with the path of the rejected value
  */
-export function encodeJson(subject: string, value: unknown, limitBytes: number): string {
+export function encodeJson(
+  subject: string,
+  value: unknown,
+  limitBytes: number,
+  maxLevels = NESTING_MAX,
+): string {
   const ancestors = new Set<object>()
   const plain = check(value, '$')
   const text = JSON.stringify(plain)
@@ -55,7 +60,7 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
   function checkObject(v: object, path: string): unknown {
     if (ancestors.has(v)) reject(path, 'the value contains itself')
     // An object with `toJSON`, such as a date, is a level only if the result of that method is.
-    const levels = typeof (v as { toJSON?: unknown }).toJSON === 'function' ? NESTING_MAX + 1 : NESTING_MAX
+    const levels = typeof (v as { toJSON?: unknown }).toJSON === 'function' ? maxLevels + 1 : maxLevels
     if (ancestors.size >= levels) reject('$', TOO_DEEP)
     ancestors.add(v)
     try {

@@ -6,6 +6,9 @@ import { HoldfastError } from '../errors/errors.ts'
 
 export const NESTING_MAX = 500
 
+/** The limit for a message of Holdfast's own, which leaves room for the envelope around a value. */
+export const ENVELOPE_NESTING_MAX = 2 * NESTING_MAX
+
 export const TOO_DEEP = `the value is nested more than ${NESTING_MAX} levels deep`
 
 export function nestingError(subject: string): HoldfastError {

@@ -1,5 +1,9 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { isName } from '../../core/validation/arguments.ts'
+import { encodeJson } from '../../core/validation/json.ts'
+import { ENVELOPE_NESTING_MAX } from '../../core/validation/nesting.ts'
+import { withExponents } from '../../messaging/bigint-json.ts'
+import { EncodedPayload } from '../../messaging/outbox/message.ts'
 import { decodeHlcTimestamp, encodeHlcTimestamp, type HlcTimestamp, type ReplicaId } from '../crdt/index.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
@@ -38,6 +42,14 @@ export function encodeReplicaMessage(message: ReplicaMessage): object {
     state: recordState.encode(state),
     ...(ack !== undefined && { ack }),
   }
+}
+
+/** Encodes a change for the outbox. It may be larger and deeper than a value, because it has all concurrent versions. */
+export function changePayload(set: string, maxValueBytes: number, change: ReplicaMessage): EncodedPayload {
+  const maxBytes = 32 * maxValueBytes + 1_048_576
+  const subject = `payload of "${topicOf(set)}"`
+  const json = encodeJson(subject, encodeReplicaMessage(change), maxBytes, ENVELOPE_NESTING_MAX)
+  return new EncodedPayload(withExponents(json), 'publish')
 }
 
 /**

@@ -26,9 +26,7 @@ export class LocalReplica {
     this.publishChange = publishChange
     this.store = store
     this.options = options
-    // The limit is larger than one value, because a message contains all concurrent versions of a record.
-    const maxPayloadBytes = 32 * options.maxPayloadBytes + 1_048_576
-    this.outbox = new Outbox(store, outboxName(options.set), options.log, maxPayloadBytes)
+    this.outbox = new Outbox(store, outboxName(options.set), options.log)
   }
 
   /**

@@ -19,7 +19,7 @@ import {
   requiredBy,
 } from './context.ts'
 import { readFloors, readWriteState } from './members.ts'
-import { encodeReplicaMessage, topicOf } from './message.ts'
+import { changePayload, topicOf } from './message.ts'
 import { isMergeable, recordExists, settle } from './policy.ts'
 import { changeRecord, changeRecordOnce } from './record-rows.ts'
 import { checkRecordSize, type StoredState } from './record-size.ts'
@@ -270,7 +270,7 @@ async function announce(
       id,
       topic: topicOf(options.set),
       key: hashRecordId(record),
-      payload: encodeReplicaMessage({
+      payload: changePayload(options.set, options.maxPayloadBytes, {
         kind: 'change',
         from: options.id,
         at,

@@ -7,8 +7,9 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { encodeResult, reviveResult, TAGGED } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { storedName } from '../../core/validation/option-schemas.ts'
+import { withExponents } from '../../messaging/bigint-json.ts'
 import type { Message } from '../../messaging/broker/broker.ts'
-import type { OutboundMessage } from '../../messaging/outbox/message.ts'
+import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
 import { refusalFrom } from '../../participant/step-answer.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
@@ -97,10 +98,11 @@ export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
   )
   const [topic, saga, step] = address as v.InferOutput<typeof ReplyAddress>
   const text = encodeResult('the reply', reply, 1_000_000)
+  const json = text === null ? '{"type":"reply"}' : `{"type":"reply","data":${withExponents(text)}}`
   return {
     topic,
     key: replyKey(saga),
-    payload: { type: 'reply', data: text === null ? undefined : JSON.parse(text) },
+    payload: new EncodedPayload(json, 'publish'),
     headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step, [TAGGED.header]: TAGGED.value },
   }
 }
