@@ -17,6 +17,7 @@ const LAYERS = {
     ['api'],
     ['shards'],
     ['integrations'],
+    ['maintenance', 'serve'],
     ['cli'],
     ['index.ts', 'internal.ts'],
   ],

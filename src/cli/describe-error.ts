@@ -1,5 +1,6 @@
 import { errorText } from '../core/errors/error-text.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
+import { Rejection } from '../core/errors/rejection.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
@@ -25,8 +26,9 @@ const INVALID_ADDRESS = usageError(
 
 /** Converts an error thrown by a command to a message and an exit code. */
 export function describeCommandError(error: unknown): DescribedError {
-  if (error instanceof CliError) {
-    const { exitCode, code } = error
+  if (error instanceof CliError || error instanceof Rejection) {
+    const { code } = error
+    const exitCode = 'exitCode' in error ? error.exitCode : code === 'USAGE' ? EXIT.usage : EXIT.problem
     return { exitCode, code, outcome: 'not-applied', message: oneSentence(errorText(error)) }
   }
   if (isHoldfastError(error)) {

@@ -5,7 +5,7 @@
  *   Citus worker that hosts the store.
  * - `stores` has each store's distributed table, and the last address of its worker. Citus forgets that address when
  *   the worker leaves, but the store may still be there.
- * - `moves` has a row while a store may exist on two workers (src/cli/citus/move-store.ts).
+ * - `moves` has a row while a store may exist on two workers (src/maintenance/move/move-store.ts).
  */
 
 import { createAnchorsSql, withCitusSettings } from '../store/migrations/citus-sql.ts'

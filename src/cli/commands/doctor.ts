@@ -1,23 +1,11 @@
-import { readUnattended } from '../../admin/queries/unattended.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { findSchemaVersion } from '../../store/transaction/schema-check.ts'
+import { examine, type Plan } from '../../maintenance/doctor/examine.ts'
+import { type DoctorFinding, problem } from '../../maintenance/doctor/finding.ts'
+import { judgePostgres } from '../../maintenance/doctor/judge-postgres.ts'
+import { readPostgresFacts } from '../../maintenance/doctor/postgres-facts.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
-import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
-import type { DoctorFinding } from '../doctor/finding.ts'
-import { note, problem } from '../doctor/finding.ts'
-import { findFutureRows } from '../doctor/future-rows.ts'
-import { judgeFileSeal, judgeIdentity, judgePlacement } from '../doctor/judge-placement.ts'
-import { judgePostgres } from '../doctor/judge-postgres.ts'
-import { judgeSchema } from '../doctor/judge-schema.ts'
-import { readPostgresFacts } from '../doctor/postgres-facts.ts'
-import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
-import { judgeReplicaSums } from '../doctor/replica-sums.ts'
-import { judgeSequences } from '../doctor/sequences.ts'
-import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
-import { judgeUnattended } from '../doctor/unattended.ts'
-import { judgeWork, readWorkFacts } from '../doctor/work.ts'
 import { withEveryStore } from '../every-store.ts'
 import { type OpenedStore, STORE_OPTIONS } from '../open-store.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -82,49 +70,6 @@ export const doctorCommand: Command = {
   },
 }
 
-async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]> {
-  const { store } = opened
-  // Query the store before the raw pool, because the store has clearer errors for a failed connection.
-  const schema = [...(await judgeSchema(store)), ...(await judgeIdentity(opened))]
-  // The other checks read columns that older tables may lack.
-  if ((await findSchemaVersion(store)).state === 'older') return schema
-  const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
-  const unattended = judgeUnattended(await readUnattended(store))
-  const work = judgeWork(await readWorkFacts(store))
-  const sums = await judgeReplicaSums(store)
-  if (opened.kind === 'sqlite') {
-    return [
-      ...schema,
-      ...clock,
-      ...unattended,
-      ...work,
-      ...sums,
-      ...(await judgeFileSeal(opened)),
-      ...judgeSqlite(await readSqliteFacts(store, opened.path)),
-    ]
-  }
-  const proxy =
-    opened.pool === undefined
-      ? note(
-          'proxy',
-          'a proxy cannot be detected through the database library',
-          'pass --store to check for one',
-        )
-      : judgeProxy(await readProxyFacts(opened.pool))
-  const facts = await readPostgresFacts(store)
-  return [
-    ...schema,
-    ...clock,
-    ...unattended,
-    ...work,
-    ...sums,
-    ...(await judgePlacement(opened)),
-    ...(await judgeSequences(store)),
-    proxy,
-    ...judgePostgres(facts, plan),
-  ]
-}
-
 /**
  * Reports missing permissions after the regular checks have failed with "permission denied". This works
  * because a role that cannot read Holdfast's tables can still read PostgreSQL's catalog.
@@ -143,11 +88,6 @@ async function examinePermissions(
     ),
     ...judgePostgres(await readPostgresFacts(store), plan),
   ]
-}
-
-interface Plan {
-  readonly leaseMs: number
-  readonly poolConnections: number | undefined
 }
 
 function readPlan(invocation: Invocation): Plan {

@@ -1,11 +1,11 @@
 import { printAge } from '../../core/text/print-age.ts'
+import { findDroppedTables } from '../../maintenance/missing-tables.ts'
 import { migrations } from '../../migrations/index.ts'
 import { type MigrationProgress, migrate, pendingSteps } from '../../store/migrations/migration-runner.ts'
 import { printMigrations } from '../../store/migrations/print-migrations.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation } from '../command.ts'
 import { withEveryStore } from '../every-store.ts'
-import { findDroppedTables } from '../missing-tables.ts'
 import { STORE_OPTIONS, withUnconnectedStore } from '../open-store.ts'
 import { splitLines, terminalText } from '../terminal-text.ts'
 

@@ -1,7 +1,7 @@
 import { deferred } from '../../core/time/deferred.ts'
+import type { Opened } from '../../serve/start-serving.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
 import { loadEnvFile } from '../read-text.ts'
-import type { Opened } from '../serve/start-serving.ts'
 import { terminalText } from '../terminal-text.ts'
 
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
@@ -26,9 +26,10 @@ export const serveCommand: Command = {
   async run(invocation) {
     const { io, positionals } = invocation
     // Import these lazily, because other commands do not need the broker adapters.
-    const [{ readServeConfig }, { startServing, stopServing }] = await Promise.all([
-      import('../serve/config.ts'),
-      import('../serve/start-serving.ts'),
+    const [{ readServeConfig }, { host: serveHost }, { startServing, stopServing }] = await Promise.all([
+      import('../serve/read-config.ts'),
+      import('../serve/host.ts'),
+      import('../../serve/start-serving.ts'),
     ])
     loadEnvFile()
     const config = readServeConfig(positionals[0] ?? 'holdfast.json', io.env)
@@ -38,7 +39,7 @@ export const serveCommand: Command = {
     try {
       const { server, monitor, workers } = await startServing(
         config,
-        { migrate: hasFlag(invocation, 'migrate') },
+        { migrate: hasFlag(invocation, 'migrate'), host: serveHost },
         opened,
       )
       const { host, port } = server ?? {}

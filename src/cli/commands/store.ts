@@ -5,13 +5,13 @@ import { isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/s
 import { type ImportTarget, readFileSeal, unsealFile } from '../../store/migrations/seal-file.ts'
 import type { Store } from '../../store/store.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
-import { moveCommand } from '../citus/move-command.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report } from '../command.ts'
 import { CONFIG_OPTION, findConfig, withConfig } from '../config.ts'
-import { importCommand } from '../import/import-command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { DRY_RUN } from '../with-admin.ts'
+import { importCommand } from './store-import.ts'
+import { moveCommand } from './store-move.ts'
 
 export const storeCommands: readonly Command[] = [
   importCommand,

@@ -1,24 +1,19 @@
-import { createHash } from 'node:crypto'
 import { unescape as decode } from 'node:querystring'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
-import { databaseBroker } from '../../api/database-broker.ts'
-import type { AnyHoldfast } from '../../api/internals.ts'
-import { withoutLogins } from '../../core/text/secrets.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
 import { kafkaBroker } from '../../messaging/broker/kafka/index.ts'
 import { natsBroker } from '../../messaging/broker/nats/index.ts'
 import { rabbitmqBroker } from '../../messaging/broker/rabbitmq/index.ts'
+import type { BrokerConfig } from '../../serve/config.ts'
 import { usageError } from '../cli-error.ts'
 import { loadDriver } from '../load-driver.ts'
 import { readTlsFiles } from '../tls-files.ts'
-import type { BrokerConfig } from './config.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the drivers are loaded at run time, and the adapters check them
 type Driver = any
 
 /**
- * Loads the driver now, so that a missing package stops the command. Returns the `broker` option of
- * `holdfast`, which adds each connection's cleanup to `closers`.
+ * Loads the driver now, so that a missing package stops the command.
  * @throws CliError if the driver is missing
  */
 export async function brokerFactory(
@@ -69,16 +64,4 @@ function isOneOf(servers: readonly string[]) {
     const errors = hosts.map((host) => checkServerIdentity(host, certificate))
     return errors.includes(undefined) ? undefined : errors[0]
   }
-}
-
-/**
- * Returns a broker that uses the queue in the database `shared`. That queue accepts only the newest relay for
- * each `source` name, so if two databases published under one name, the relay of one would be rejected as
- * stale. The main database (`store` in the configuration) uses the configured `source`. For each additional
- * database, pass its connection string as `otherUrl`, whose hash is appended to the name.
- */
-export function sharedQueueBroker(shared: AnyHoldfast, { options }: BrokerConfig, otherUrl?: string): Broker {
-  if (otherUrl === undefined || typeof options.source !== 'string') return databaseBroker(shared, options)
-  const hash = createHash('sha256').update(withoutLogins(otherUrl)).digest('hex').slice(0, 16)
-  return databaseBroker(shared, { ...options, source: `${options.source.slice(0, 80)}-${hash}` })
 }

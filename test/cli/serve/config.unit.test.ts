@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { readServeConfig } from '../../../src/cli/serve/config.ts'
+import { readServeConfig } from '../../../src/cli/serve/read-config.ts'
 
 const token = 'a token for the tests'
 

@@ -7,7 +7,7 @@ import { citusStores } from 'holdfast/shards'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
-import { readServeConfig } from '../../../src/cli/serve/config.ts'
+import { readServeConfig } from '../../../src/cli/serve/read-config.ts'
 import { errorText } from '../../../src/core/errors/error-text.ts'
 import { holdfast as command } from '../../cli/run.ts'
 

@@ -14,14 +14,15 @@ import { natsBroker } from 'holdfast/nats'
 import { createReplica } from 'holdfast/replica'
 import * as v from 'valibot'
 import { internalsOf } from '../../../src/api/internals.ts'
-import { readServeConfig } from '../../../src/cli/serve/config.ts'
-import { startServing } from '../../../src/cli/serve/start-serving.ts'
+import { host } from '../../../src/cli/serve/host.ts'
+import { readServeConfig } from '../../../src/cli/serve/read-config.ts'
 import { handler } from '../../../src/integrations/thrift-server/handler.ts'
 import { listenOnSocket } from '../../../src/integrations/thrift-server/listener.ts'
 import { resolveSettings } from '../../../src/integrations/thrift-server/options.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { acquireLock, holdfastStep, releaseLock } from '../../../src/primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../../src/primitives/thrift/pool.ts'
+import { startServing } from '../../../src/serve/start-serving.ts'
 
 type Hf = ReturnType<typeof holdfast>
 type Call = (n: number) => Promise<unknown>
@@ -91,7 +92,7 @@ export const PATHS = {
     const { deliver } = eventsOf(await open(store))
     const { server, workers } = await startServing(
       readServeConfig(file, {}),
-      { migrate: false },
+      { migrate: false, host },
       { closers: [], stores: [] },
     )
     assert(server)

@@ -3,7 +3,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { judgeWork, readWorkFacts } from '../../../src/cli/doctor/work.ts'
+import { judgeWork, readWorkFacts } from '../../../src/maintenance/doctor/work.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../src/work/definition/definition.ts'
 import { saga } from '../engine.ts'
