@@ -1,24 +1,29 @@
 import type { CommandSections } from './command.ts'
+import { consumerCommands } from './commands/consumers.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
 import { doctorCommand } from './commands/doctor.ts'
 import { eraseCommand } from './commands/erase.ts'
 import { fenceCommands } from './commands/fences.ts'
 import { findCommand } from './commands/find.ts'
+import { historyCommands } from './commands/history.ts'
 import { idCommands } from './commands/id.ts'
 import { jobCommands } from './commands/jobs.ts'
 import { lockCommands } from './commands/locks.ts'
 import { messageCommands } from './commands/messages.ts'
 import { migrateCommand } from './commands/migrate.ts'
 import { replicaCommands } from './commands/replicas.ts'
+import { retryCommand } from './commands/retry.ts'
 import { routeCommand } from './commands/route.ts'
 import { sagaCommands } from './commands/sagas.ts'
+import { scheduleCommands } from './commands/schedules.ts'
 import { serveCommand } from './commands/serve.ts'
+import { sessionCommands } from './commands/sessions.ts'
 import { statusCommand } from './commands/status.ts'
 import { storeCommands } from './commands/store.ts'
 import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
-import { workCommands } from './commands/work.ts'
 import { workerCommand } from './commands/worker.ts'
+import { workersCommands } from './commands/workers.ts'
 
 /**
  * The commands under their headings in `holdfast --help`. See `load-tools.ts` for `hunt` and `race`.
@@ -43,7 +48,12 @@ export const commandSections: CommandSections = {
     statusCommand,
     workerCommand,
     studioCommand,
-    ...workCommands,
+    retryCommand,
+    ...workersCommands,
+    ...consumerCommands,
+    ...scheduleCommands,
+    ...sessionCommands,
+    ...historyCommands,
     findCommand,
     ...messageCommands,
     ...deadLetterCommands,
