@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { requireTestedVersion } from '../core/tested-versions.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
-import { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
+import { isMalformed, parseConnectionString, whyMalformed } from '../core/validation/connection-string.ts'
 import { count, durationMs, type EntriesOf, oneOf } from '../core/validation/option-schemas.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
 import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
@@ -53,14 +53,15 @@ export function holdfast(
   const [url, options = {}] = given.length === 0 ? ['sqlite:holdfast.db'] : given
   // The message never quotes the connection string, which may contain a password.
   checkArguments('holdfast', isAddress(url))
-  const isSqlite = (url as string).startsWith('sqlite:')
+  const address = parseConnectionString(url as string)
+  const isSqlite = address?.kind === 'sqlite'
   const { maxConnections, synchronous, busyTimeoutMs, ...rest } = resolveHoldfastOptions(
     'holdfast',
     Options,
     options,
     { schema: isSqlite && NEEDS_SCHEMAS },
   )
-  if (isSqlite) return onSqlite((url as string).slice('sqlite:'.length), { synchronous, busyTimeoutMs }, rest)
+  if (isSqlite) return onSqlite(address.path, { synchronous, busyTimeoutMs }, rest)
   requireTestedVersion('pg')
   const { Pool } = requireDriver<{ Pool: new (options: object) => OwnPool }>(
     'pg',
@@ -101,6 +102,6 @@ function isAddress(url: unknown): true | string {
     return 'for a database library, import holdfast from its entry point, such as holdfast/drizzle'
   if (isMalformed(url)) return `the connection string ${whyMalformed(url)}`
   return (
-    /^(postgres(ql)?:\/\/|sqlite:.)/.test(url) || 'the connection string must be postgres://… or sqlite:FILE'
+    parseConnectionString(url) !== undefined || 'the connection string must be postgres://… or sqlite:FILE'
   )
 }

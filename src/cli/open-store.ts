@@ -2,7 +2,12 @@ import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { readDatabase } from '../admin/queries/database.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
-import { isMalformed, whyMalformed } from '../core/validation/connection-string.ts'
+import {
+  type DatabaseAddress,
+  isMalformed,
+  parseConnectionString,
+  whyMalformed,
+} from '../core/validation/connection-string.ts'
 import { createStore } from '../store/create-store.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
@@ -45,10 +50,6 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     summary: 'the shard to use, from createShards in holdfast.config.ts',
   },
 }
-
-type StoreAddress =
-  | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly url: string }
 
 /**
  * A store with its file path or pool. The store of holdfast.config.ts has no pool. `label` is the connection
@@ -206,7 +207,7 @@ export async function withUnconnectedStore<T>(invocation: Invocation, use: (stor
 }
 
 /** Parses --store or HOLDFAST_STORE. The errors for an invalid connection string never contain the password. */
-export function storeAddress(invocation: Invocation): StoreAddress {
+export function storeAddress(invocation: Invocation): DatabaseAddress {
   const option = textValue(invocation, 'store')
   const text = option ?? invocation.io.env.HOLDFAST_STORE
   if (text === undefined || text === '') {
@@ -216,12 +217,12 @@ export function storeAddress(invocation: Invocation): StoreAddress {
     )
   }
   if (isMalformed(text)) throw usageError(`the connection string ${whyMalformed(text)}`)
-  if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
-  const path = /^sqlite:(?:\/\/(?=\/))?(.+)$/i.exec(text)?.[1]
-  if (path === ':memory:') {
+  const address = parseConnectionString(text)
+  if (address?.kind === 'postgres') return address
+  if (address?.path === ':memory:') {
     throw usageError('"sqlite::memory:" would be a new, empty database; pass the path of a file')
   }
-  if (path !== undefined) return { kind: 'sqlite', path: resolve(path) }
+  if (address !== undefined) return { ...address, path: resolve(address.path) }
   if (/^sqlite:/i.test(text))
     throw usageError('an SQLite connection string needs the path of a file, such as sqlite:shop.db')
   const scheme = /^[a-z][a-z0-9+.-]*:/i.exec(text)?.[0]
@@ -307,7 +308,7 @@ function refuseSchema(invocation: Invocation): void {
   if (textValue(invocation, 'schema') !== undefined) throw usageError('--schema is for PostgreSQL')
 }
 
-export function printAddress(address: StoreAddress): string {
+export function printAddress(address: DatabaseAddress): string {
   return address.kind === 'sqlite' ? `sqlite:${address.path}` : withoutPassword(address.url)
 }
 

@@ -4,6 +4,17 @@ const HOST = /^(?:\[[^\]]*\]|[^:]*)(?::\d*)?$/
 /** libpq accepts a list of hosts, but `pg` would look up the whole list as one name. */
 const POSTGRES_HOST_LIST = /^postgres(?:ql)?:\/\/(?:[^/?#]*@)?[^/?#@,]*,[^/?#@]*(?:[/?#][^@]*)?$/i
 
+export type DatabaseAddress =
+  | { readonly kind: 'sqlite'; readonly path: string }
+  | { readonly kind: 'postgres'; readonly url: string }
+
+/** Returns the database that a connection string names, or undefined if it is neither `postgres://…` nor `sqlite:FILE`. */
+export function parseConnectionString(text: string): DatabaseAddress | undefined {
+  if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
+  const path = /^sqlite:(?:\/\/(?=\/))?(.+)$/is.exec(text)?.[1]
+  return path === undefined ? undefined : { kind: 'sqlite', path }
+}
+
 /** Says why `isMalformed` is true. The text follows the name of the option in an error message. */
 export function whyMalformed(connectionString = ''): string {
   return POSTGRES_HOST_LIST.test(connectionString)
