@@ -2,17 +2,13 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Statements } from '../../store/engine/engine.ts'
 import { cancelStatement } from '../../store/postgres/postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import { RUNNING_DATABASE } from '../../store/sql/server-changes.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { URGENT } from '../../store/transaction/transaction-options.ts'
 import { isClientOf } from './begin-settings.ts'
 import { type WatchedTransaction, watchReplies } from './reply-watch.ts'
 
-/**
- * An SQL expression that identifies a database. It includes the server's start time, to distinguish databases
- * that have the same name on two servers.
- */
-const DATABASE = "current_database()::text || ' ' || extract(epoch from pg_postmaster_start_time())::text"
 /** A setting that lasts exactly as long as the transaction. */
 export const MARK = "set_config('holdfast.transaction', 'open', true) as mark"
 export const READ_MARK = "select current_setting('holdfast.transaction', true) as mark"
@@ -96,7 +92,7 @@ export class ServerLink {
         select
           pg_backend_pid()::text as pid,
           extract(epoch from now())::text as began,
-          ${DATABASE} as place,
+          ${RUNNING_DATABASE} as place,
           ${settings}`,
       values: [],
       prepare: false,
@@ -120,7 +116,7 @@ export class ServerLink {
 
   async #askPool(): Promise<unknown> {
     const limits = { urgent: true, readOnly: true }
-    const [own] = await this.#store.autocommit(sql`select ${sql.raw(DATABASE)} as place`, limits)
+    const [own] = await this.#store.autocommit(sql`select ${sql.raw(RUNNING_DATABASE)} as place`, limits)
     this.#database = own?.place
     return own?.place
   }

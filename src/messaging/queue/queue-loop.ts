@@ -22,6 +22,7 @@ import { batchPauseMs } from '../../store/engine/own-callback.ts'
 import { quotedName } from '../../store/migrations/names.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/planner.ts'
+import { eraOfQueue } from '../../store/sql/server-changes.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LocalRelay } from '../local-relays.ts'
@@ -31,7 +32,6 @@ import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
 import { otherRoute } from './route.ts'
 import { type LogRow, needsStep, type StepRequest, step } from './step.ts'
-import { eraOfQueue } from './step-function.ts'
 import {
   type BegunStep,
   type LoopRole,

@@ -22,6 +22,7 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { quotedName } from '../../store/migrations/names.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
+import { replicaEpoch } from '../../store/sql/server-changes.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId, VersionVector } from '../crdt/index.ts'
@@ -45,20 +46,9 @@ export function floorOf(floors: VersionVector, writer: ReplicaId): number {
   return floors.get(memberOf(writer)) ?? 0
 }
 
-/**
- * Returns a value that changes whenever PostgreSQL may have lost commits. A failover or a physical restore
- * changes the server's start time, and a copied database has a different oid. Restoring a dump gives the
- * table a new file, or at least reinserts the schema version's row.
- */
 async function readServerEpoch(tx: Transaction): Promise<string> {
-  const { store } = tx
-  const [row] = await tx.query<{ epoch: string }>(sql`
-    select concat_ws(
-      '/', ${store.dialect.serverRun},
-      (select oid from pg_database where datname = current_database()),
-      pg_relation_filenode(to_regclass(${quotedName(store, 'replica_record')})),
-      (select xmin from ${store.table('schema')})
-    ) as epoch`)
+  const epoch = replicaEpoch(quotedName(tx.store, 'replica_record'), tx.store.table('schema'))
+  const [row] = await tx.query<{ epoch: string }>(sql`select ${epoch} as epoch`)
   return row?.epoch as string
 }
 

@@ -4,14 +4,13 @@
  */
 
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
+import { DATABASE_PLACE } from '../sql/server-changes.ts'
 import { literal, sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
 import { tablesOf } from '../transaction/citus-placement.ts'
 import { withCitusSettings } from './citus-sql.ts'
 import { quoteBody, quotedName } from './names.ts'
 import { readFileSeal } from './seal-file.ts'
-
-const PLACE = "(select system_identifier || '/' || current_database() from pg_control_system())"
 
 /**
  * Replaces a shard's name in its own `placement` table when the shard is removed, so that no process can use
@@ -68,7 +67,9 @@ export async function readSeal(store: Store): Promise<'original' | 'copy' | unde
   // Check for the seal first, so that `pg_control_system` is only called if needed. Some hosting providers
   // restrict that function.
   if ((await store.read(`select 1 from ${from}`)).length === 0) return undefined
-  const rows = await store.read(`select 1 from ${from} and obj_description(oid, 'pg_proc') = ${PLACE}`)
+  const rows = await store.read(
+    `select 1 from ${from} and obj_description(oid, 'pg_proc') = ${DATABASE_PLACE}`,
+  )
   return rows.length > 0 ? 'original' : 'copy'
 }
 
@@ -93,7 +94,7 @@ async function createTriggers(tx: Transaction, message: string, exceptTable = ''
   await tx.execute(
     localDdl(
       `create function ${name}() returns trigger language plpgsql as ${quoteBody(refuse)}`,
-      `execute format('comment on function %s is %L', ${literal(name)}, ${PLACE})`,
+      `execute format('comment on function %s is %L', ${literal(name)}, ${DATABASE_PLACE})`,
       `declare sealed regclass;
       begin
         for sealed in select c.oid from ${tablesOf(tx.store)} and c.relname <> ${literal(exceptTable)} loop

@@ -1,11 +1,8 @@
 import type { Dialect, InsertColumn } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
+import { DATABASE_ID, SERVER_RUN } from '../sql/server-changes.ts'
 import { Sql, type SqlValue, sql } from '../sql/sql.ts'
 import { NOW_MS } from '../sql/store-time.ts'
-
-export const SERVER_RUN = "(select date_part('microseconds', pg_postmaster_start_time())::integer)"
-export const DATABASE_ID =
-  "(select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database())"
 
 /** Needs PostgreSQL 13 or later. */
 export const postgresDialect: Dialect = {

@@ -1,10 +1,10 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { expiryOf } from '../engine/deadline.ts'
 import type { PreparedEngine } from '../engine/engine.ts'
+import { DATABASE_ID, SERVER_RUN } from '../sql/server-changes.ts'
 import type { PreparedEnd, PreparedListing } from '../store.ts'
 import { awaitReply, isLateReply } from '../transaction/await-reply.ts'
 import type { PgClientLike, PgResultLike } from './postgres-client.ts'
-import { DATABASE_ID, SERVER_RUN } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'
 
