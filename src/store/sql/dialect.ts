@@ -1,27 +1,3 @@
-/**
- * How to add a database, for example MySQL. Paths are relative to `src/`.
- *
- * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
- *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors,
- *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
- * 2. Define the tables, with a file for each version in `migrations/`. In `store/migrations/migration-sql.ts`,
- *    extend `versionSql`; `migrate` assumes transactional DDL.
- * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
- *    `store/sql/forbidden-statements.ts`.
- * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.
- * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
- *    send PostgreSQL's or SQLite's SQL to a third database. Find them with
- *    `git grep -E "dialect(\.name)? [!=]==|\[dialect\]"`.
- * 6. Review the SQL that the features write directly. It uses syntax that PostgreSQL and SQLite share but
- *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
- * 7. Accept the new connection string in `cli/open-store.ts`, and extend the commands that test its `kind` (`doctor`,
- *    `locks` and `race`).
- * 8. Add the entry point to `exports` and `typesVersions` in package.json and to scripts/check-imports.mjs.
- *    Declare the driver as an optional peer dependency.
- * 9. Run the store contract (test/store/contract.db.test.ts) and the features' tests on the database.
- *
- * `race/` and `hunt/` intercept drivers directly, so supporting a database there is separate work.
- */
 import type { Sql, SqlValue } from './sql.ts'
 
 export type DialectName = 'postgres' | 'sqlite'
