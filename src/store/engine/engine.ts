@@ -16,7 +16,7 @@ export interface SizedPool {
 
 /**
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
- * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
+ * `createStore` adds retries, nesting, hooks and timeouts.
  */
 export interface Engine {
   /** The pool from which the engine takes its connections, if it has one. Other engines may share it. */

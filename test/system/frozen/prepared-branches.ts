@@ -1,7 +1,7 @@
 /** `pg_dump` leaves out prepared transactions, so the dump gets statements that prepare them again. */
 import { holdfast } from 'holdfast'
 import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
-import { DATABASE_ID } from '../../../src/store/postgres/postgres-dialect.ts'
+import { DATABASE_ID } from '../../../src/store/sql/server-changes.ts'
 import { OPTIONS, openTransfers } from './shop.ts'
 
 /**
