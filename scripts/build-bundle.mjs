@@ -5,15 +5,13 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { build } from 'esbuild'
+import { ENTRIES } from './build-entries.mjs'
 import { filesUnder, root } from './tool.mjs'
 
 /** users-frames.ts recognizes Holdfast's code by the name of this folder. */
 const CHUNKS = 'holdfast-chunks'
 
 const read = (path) => readFileSync(join(root, path), 'utf8')
-const { exports, bin } = JSON.parse(read(`package.json`))
-const nameOf = (built) => posix.relative('dist', built).replace(/\.js$/, '')
-const exported = Object.values(exports).flatMap(({ default: built }) => (built ? nameOf(built) : []))
 
 /** Replaces the module that reads the browser app with one that contains it. */
 const embedStudio = {
@@ -45,7 +43,8 @@ const joinMainEntry = {
 await build({
   absWorkingDir: root,
   entryPoints: [
-    ...[...exported, nameOf(bin.holdfast)].map((name) => ({ in: `src/${name}.ts`, out: name })),
+    ...ENTRIES.map(({ source, built }) => ({ in: `src/${source}.ts`, out: built })),
+    { in: 'src/cli/main.ts', out: 'cli/main' },
     // Node loads these hooks by their path. register.ts, which is in a chunk, looks for them next to itself.
     { in: 'src/cli/loader/decorators/hooks.ts', out: `${CHUNKS}/hooks` },
   ],
@@ -61,9 +60,10 @@ await build({
   sourcemap: true,
   plugins: [embedStudio, joinMainEntry],
 })
-// Node 22 and 24 parse the nearest package.json again for each import of a dependency, and ours is large.
+// Node 22 and 24 parse the nearest package.json again for each import of a dependency, and ours lists many dependencies.
 writeFileSync(join(root, 'dist', CHUNKS, 'package.json'), '{ "type": "module", "sideEffects": false }\n')
 removeBareImports()
+writeEntryDeclarations()
 deleteUnusedDeclarations()
 
 /**
@@ -82,10 +82,18 @@ function removeBareImports() {
   }
 }
 
+/** The compiler puts a declaration at the path of its source, so each entry point that is built elsewhere forwards to it. */
+function writeEntryDeclarations() {
+  for (const { source, built } of ENTRIES.filter(({ source, built }) => source !== built)) {
+    const declared = posix.relative(posix.dirname(built), source)
+    writeFileSync(join(root, `dist/${built}.d.ts`), `export * from '${declared}.js'\n`)
+  }
+}
+
 /** The compiler declares every module. Users need only the declarations that an entry point leads to. */
 function deleteUnusedDeclarations() {
   const declarations = filesUnder(`dist`, '.d.ts')
-  const used = new Set(exported.map((name) => `dist/${name}.d.ts`))
+  const used = new Set(ENTRIES.map(({ built }) => `dist/${built}.d.ts`))
   for (const file of used) {
     for (const [, path] of read(file).matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)) {
       const imported = posix.join(file, '..', `${path}.d.ts`)

@@ -3,21 +3,20 @@
  * load ES modules. Node and bundlers never use these copies: the conditions `module-sync` and `module` in
  * `exports` select the ES module for `require` too, so a process has only one Holdfast.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { build } from 'esbuild'
+import { ENTRIES } from './build-entries.mjs'
 import { root } from './tool.mjs'
 
 const DIST = 'dist'
 
-const { exports } = JSON.parse(readFileSync(join(root, DIST, '../package.json'), 'utf8'))
+const entries = ENTRIES.filter(({ hasCommonJs }) => hasCommonJs)
 
 // Lists the entry points that `require` can load, and their chunks. The command line needs no copy.
 const { metafile } = await build({
   absWorkingDir: root,
-  entryPoints: Object.values(exports).flatMap((entry) =>
-    entry.require ? join(root, DIST, '..', entry.default) : [],
-  ),
+  entryPoints: entries.map(({ built }) => join(root, DIST, `${built}.js`)),
   outdir: 'unwritten',
   write: false,
   metafile: true,
@@ -53,7 +52,5 @@ await build({
 })
 
 // Both formats share their declarations, so that the types of one fit the functions of the other.
-for (const { types, default: built } of Object.values(exports)) {
-  if (types?.require !== undefined)
-    writeFileSync(join(root, DIST, '..', types.require), `export * from './${basename(built)}'\n`)
-}
+for (const { built } of entries)
+  writeFileSync(join(root, DIST, `${built}.d.cts`), `export * from './${basename(built)}.js'\n`)

@@ -10,9 +10,8 @@ import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 
 const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-const entries = Object.keys(manifest.exports)
-  .filter((path) => path !== './package.json')
-  .map((path) => `holdfast${path.slice(1)}`)
+const { paths } = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8')).compilerOptions
+const entries = Object.keys(paths).filter((entry) => entry.split('/')[0] === 'holdfast')
 
 /** Cloudflare's rules for modules that load. The peers load first, because they are not under test. */
 const STRICT_HOST = `
