@@ -26,11 +26,7 @@ export const serveCommand: Command = {
   async run(invocation) {
     const { io, positionals } = invocation
     // Import these lazily, because other commands do not need the broker adapters.
-    const [{ readServeConfig }, { host: serveHost }, { startServing, stopServing }] = await Promise.all([
-      import('../serve/read-config.ts'),
-      import('../serve/host.ts'),
-      import('../../serve/start-serving.ts'),
-    ])
+    const { readServeConfig, serveHost, startServing, stopServing } = await import('../serve/index.ts')
     loadEnvFile()
     const config = readServeConfig(positionals[0] ?? 'holdfast.json', io.env)
     const opened: Opened = { closers: [], stores: [] }
