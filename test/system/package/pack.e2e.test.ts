@@ -15,7 +15,11 @@ import { LONG_WAIT_MS } from '#support/time/limits'
 // This file downloads packages. See `offline` in vitest.config.ts.
 process.env.NODE_EXTRA_CA_CERTS = process.env.HOLDFAST_TEST_CA_CERTS ?? ''
 
-const { version, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+const { paths } = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8')).compilerOptions
+const subpaths = Object.keys(paths)
+  .filter((entry) => entry.split('/')[0] === 'holdfast')
+  .map((entry) => entry.replace('holdfast', '.'))
 
 /**
  * Returns a script that publishes in two transactions, rolls one of them back, and handles the events.
@@ -140,7 +144,7 @@ it.each([
   ['esnext', 'bundler'],
 ])('has types with the module system %s and the resolution %s', (module, resolution) => {
   // holdfast/nestjs needs NestJS. test/system/apps compiles and runs it as CommonJS.
-  const entries = Object.keys(exports).filter((entry) => entry !== './package.json' && entry !== './nestjs')
+  const entries = subpaths.filter((entry) => entry !== './nestjs')
   const lines = entries.map((entry, i) => `import * as m${i} from 'holdfast${entry.slice(1)}'`)
   const used = `export const count: number = [${entries.map((_, i) => `typeof m${i}`).join(', ')}].length
 const wrong: string = m0.sql\`select 1\`
@@ -201,7 +205,7 @@ it(
   "loads every entry point in Jest's default mode, and runs a worker",
   () => {
     run('npm', ['install', '--no-audit', '--no-fund', 'jest@30'], application.path)
-    const entries = Object.keys(exports).filter((entry) => !/package.json|nestjs|internal\/cli/.test(entry))
+    const entries = subpaths.filter((entry) => !/nestjs|internal\/cli/.test(entry))
     writeFileSync(
       application.file('shop.test.js'),
       `const { holdfast, sql } = require('holdfast')
