@@ -17,12 +17,12 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import {
   liveRunners,
-  lockSchedule,
+  lockSchedules,
   readScheduleRows,
   type ScheduleRow,
   type ScheduleRunner,
   type ScheduleVersion,
-  writeSchedule,
+  writeSchedules,
 } from './schedule-rows.ts'
 
 /** Work that starts on a schedule. Each scheduled time is called a tick. */
@@ -109,76 +109,84 @@ export class DeclaredSchedules {
       this.#store,
       this.#all.map(({ name }) => name),
     )
-    let hasChanged = false
+    const outdated: OwnSchedule[] = []
     for (const own of this.#all) {
       const seen = rows.find(({ name }) => name === own.name)
-      if (await own.visit(seen, signal)) hasChanged = true
+      if (seen === undefined || (await own.needsWrite(seen))) outdated.push(own)
+      else own.visitedAtMs = seen.nowMs
     }
-    return hasChanged
+    if (outdated.length === 0) return false
+    const options = { isolation: 'read-committed', urgent: true, signal } as const
+    const nowMs = await this.#store.transaction((tx) => declareAll(tx, outdated), options)
+    for (const own of outdated) own.visitedAtMs = nowMs
+    return true
   }
+}
+
+/** Writes the rows of these schedules with the same few statements, and returns the store's time. */
+async function declareAll(tx: Transaction, all: readonly OwnSchedule[]): Promise<number> {
+  const rows = await lockSchedules(
+    tx,
+    all.map(({ name, version }) => ({ name, ...version })),
+  )
+  const listed = rows.flatMap(({ runners }) => runners)
+  const live = new Set(await liveRunners(tx.store, listed, tx))
+  const declared = all.map((own) =>
+    own.declare(rows.find(({ name }) => name === own.name) as ScheduleRow, live),
+  )
+  await writeSchedules(tx, declared)
+  return Math.min(...rows.map(({ nowMs }) => nowMs))
 }
 
 class OwnSchedule {
   readonly name: string
-  readonly #store: Store
-  readonly #version: ScheduleVersion
-  readonly #me: ScheduleRunner
+  readonly version: ScheduleVersion
   /**
-   * The store's time at the last call of `visit`. If this version takes over the schedule later, a tick that
-   * has passed since then still runs.
+   * The store's time when this runner last read or wrote the row. If this version takes over the schedule later, a
+   * tick that has passed since then still runs.
    */
-  #visitedAtMs: number | undefined
+  visitedAtMs: number | undefined
+  readonly #store: Store
+  readonly #me: ScheduleRunner
 
   constructor(store: Store, schedule: DeclaredSchedule, owner: string) {
     this.name = schedule.name
     this.#store = store
-    this.#version = versionOf(schedule)
-    this.#me = { ...this.#version, owner, isFunction: schedule.isFunction }
+    this.version = versionOf(schedule)
+    this.#me = { ...this.version, owner, isFunction: schedule.isFunction }
   }
 
-  /**
-   * Writes the schedule's row if `seen`, the row as it was just read, is missing, does not list this runner,
-   * or must change to this version. Returns whether it wrote.
-   */
-  async visit(seen: ScheduleRow | undefined, signal: AbortSignal): Promise<boolean> {
-    const isCurrent = seen !== undefined && !(await this.#needsWrite(seen))
-    const options = { isolation: 'read-committed', urgent: true, signal } as const
-    const { nowMs } = isCurrent ? seen : await this.#store.transaction((tx) => this.#declare(tx), options)
-    this.#visitedAtMs = nowMs
-    return !isCurrent
+  /** Returns true if the row does not list this runner, or must change to this version. */
+  async needsWrite(row: ScheduleRow): Promise<boolean> {
+    if (!this.#isListed(row)) return true
+    return !isSameVersion(this.#me, row) && (await liveRunners(this.#store, this.#newerIn(row))).length === 0
   }
 
-  async #needsWrite(row: ScheduleRow): Promise<boolean> {
-    return !this.#isListed(row) || (!isSameVersion(this.#me, row) && !(await this.#isSuperseded(row)))
-  }
-
-  async #declare(tx: Transaction): Promise<ScheduleRow> {
+  /** Returns what the locked row must become. `live` has those of its runners that still run. */
+  declare(locked: ScheduleRow, live: ReadonlySet<ScheduleRunner>): ScheduleRow {
     const me = this.#me
-    let row = await lockSchedule(tx, this.name, me)
+    let row = locked
     checkArguments(
       `schedule "${this.name}"`,
       row.isDeclared || `a schedule of "${row.workName}" already has this name`,
     )
     if (!this.#isListed(row)) {
-      const live = await liveRunners(this.#store, row.runners, tx)
-      const same = live.findIndex((runner) => isSameVersion(runner, me))
-      row = { ...row, runners: live.toSpliced(same < 0 ? live.length : same, 0, me) }
+      const others = row.runners.filter((runner) => live.has(runner))
+      const same = others.findIndex((runner) => isSameVersion(runner, me))
+      row = { ...row, runners: others.toSpliced(same < 0 ? others.length : same, 0, me) }
     }
-    if (!isSameVersion(me, row) && !(await this.#isSuperseded(row, tx))) {
-      const beginsAtMs = hasSameTicks(me, row) ? 0 : (this.#visitedAtMs ?? row.nowMs)
-      row = { ...row, ...this.#version, lastTickMs: Math.max(row.lastTickMs, beginsAtMs) }
-    }
-    await writeSchedule(tx, row)
-    return row
+    if (isSameVersion(me, row) || this.#newerIn(row).some((runner) => live.has(runner))) return row
+    const beginsAtMs = hasSameTicks(me, row) ? 0 : (this.visitedAtMs ?? row.nowMs)
+    return { ...row, ...this.version, lastTickMs: Math.max(row.lastTickMs, beginsAtMs) }
   }
 
   #isListed({ runners }: ScheduleRow): boolean {
     return runners.some(({ owner }) => owner === this.#me.owner)
   }
 
-  async #isSuperseded({ runners }: ScheduleRow, tx?: Transaction): Promise<boolean> {
-    const newer = runners.slice(runners.findLastIndex((runner) => isSameVersion(runner, this.#me)) + 1)
-    return (await liveRunners(this.#store, newer, tx)).length > 0
+  /** Returns the listed runners whose version is newer than this one. */
+  #newerIn({ runners }: ScheduleRow): ScheduleRunner[] {
+    return runners.slice(runners.findLastIndex((runner) => isSameVersion(runner, this.#me)) + 1)
   }
 }
 

@@ -9,6 +9,7 @@ import { constantLimit } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { isKindPaused } from '../rows/can-run.ts'
+import { columns } from '../rows/columns.ts'
 import { IS_ARMED, IS_IN_FLIGHT } from '../rows/conditions.ts'
 import { currentState } from '../rows/current-state.ts'
 import { liveRunnersFrom } from '../rows/holders.ts'
@@ -89,13 +90,13 @@ const RUNS_SEARCHED = 100
  * The ids of the runs are `NAME@TICK`. In every collation, the BETWEEN range includes them all. It can
  * include other ids too, so the prefix and the length are checked as well.
  */
-export function selectOpenRun({ table }: Store, name: string): Sql {
-  const prefix = sql`cast(${`${name}@`} as text)`
+export function selectOpenRun({ table }: Store, name: Sql | string): Sql {
+  const prefix = sql`(cast(${name} as text) || '@')`
   const tickLength = sql.raw(String(new Date(0).toISOString().length))
   const latestRuns = sql`
     select id, phase
     from ${table('work')}
-    where id between ${`${name}@0`} and ${`${name}@9999`}
+    where id between ${prefix} || '0' and ${prefix} || '9999'
       and substr(id, 1, length(${prefix})) = ${prefix}
       and length(id) = length(${prefix}) + ${tickLength}
     order by id desc
@@ -152,38 +153,64 @@ export async function selectSchedules(
 }
 
 /**
- * Locks the schedule's row until COMMIT, and returns it. Creates the row if necessary. For a new schedule,
- * only future ticks run.
+ * Locks the schedules' rows until COMMIT, and returns them. Creates the missing rows. For a new schedule, only future
+ * ticks run. All processes lock the rows in the order of their names, so that they cannot deadlock.
  */
-export async function lockSchedule(
+export async function lockSchedules(
   tx: Transaction,
-  name: string,
-  { cron, timezone, workName }: ScheduleVersion,
-): Promise<ScheduleRow> {
-  const { dialect, table } = tx.store
+  schedules: readonly (ScheduleVersion & { readonly name: string })[],
+): Promise<ScheduleRow[]> {
+  const { store } = tx
+  const { dialect, table } = store
+  const rows = schedules
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    .map(({ name, cron, timezone, workName }) => [name, cron, timezone, workName])
   // The update changes nothing. It only locks a row that already exists.
   await tx.query(sql`
     insert into ${table('work_schedule')} as c (name, last_tick_ms, cron, timezone, work_name, run_id)
-    values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${workName}, ${selectOpenRun(tx.store, name)})
+    select g.name, ${dialect.nowMs}, g.cron, g.timezone, g.work_name, ${selectOpenRun(store, sql`g.name`)}
+    from ${dialect.rowsAs('g', columns('name cron timezone work_name'), rows)}
+    where 1 = 1
     on conflict (name) do update
     set cron = c.cron
     returning name`)
-  return (await readScheduleRows(tx.store, [name], tx))[0] as ScheduleRow
+  return readScheduleRows(
+    store,
+    schedules.map(({ name }) => name),
+    tx,
+  )
 }
 
-/** Updates the schedule's row. The transaction must have locked it with `lockSchedule`. */
-export async function writeSchedule(tx: Transaction, row: ScheduleRow): Promise<void> {
+const WRITTEN = columns('name cron timezone work_name last_tick_ms runners run_id requested_at_ms next_at_ms')
+
+/** Updates the schedules' rows. The transaction must have locked them with `lockSchedules`. */
+export async function writeSchedules(tx: Transaction, schedules: readonly ScheduleRow[]): Promise<void> {
+  const { dialect, table } = tx.store
+  const rows = schedules.map((row) => [
+    row.name,
+    row.cron,
+    row.timezone,
+    row.workName,
+    row.lastTickMs,
+    JSON.stringify(row.runners),
+    row.run?.id ?? null,
+    row.requestedAtMs,
+    nextAtMsOf(row),
+  ])
+  const names = schedules.map(({ name }) => name)
   await tx.execute(sql`
-    update ${tx.store.table('work_schedule')}
-    set cron = ${row.cron},
-      timezone = ${row.timezone},
-      work_name = ${row.workName},
-      last_tick_ms = ${row.lastTickMs},
-      runners = ${JSON.stringify(row.runners)},
-      run_id = ${row.run?.id ?? null},
-      requested_at_ms = ${row.requestedAtMs},
-      next_at_ms = ${nextAtMsOf(row)}
-    where name = ${row.name}`)
+    update ${table('work_schedule')} as c
+    set cron = g.cron,
+      timezone = g.timezone,
+      work_name = g.work_name,
+      last_tick_ms = g.last_tick_ms,
+      runners = g.runners,
+      run_id = g.run_id,
+      requested_at_ms = g.requested_at_ms,
+      next_at_ms = g.next_at_ms
+    from ${dialect.rowsAs('g', WRITTEN, rows)}
+    where c.name = g.name
+      and ${dialect.isOneOf(sql`c.name`, 'text', names)}`)
 }
 
 /** Returns the time at which the next run is due, or null if the expression has no further tick. */
@@ -238,10 +265,10 @@ export async function reopenRun(tx: Transaction, id: string): Promise<void> {
   const name = parseRunId(id)?.name
   const [found] = name === undefined ? [] : await readScheduleRows(tx.store, [name], tx)
   if (found === undefined) return
-  const row = await lockSchedule(tx, found.name, found)
+  const [row] = (await lockSchedules(tx, [found])) as [ScheduleRow]
   if (hasOpenRun(row) && row.run?.id !== id)
     throw new HoldfastError('WORK_STATE', {
       reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has finished`,
     })
-  await writeSchedule(tx, { ...row, run: { id, state: 'queued' } })
+  await writeSchedules(tx, [{ ...row, run: { id, state: 'queued' } }])
 }
