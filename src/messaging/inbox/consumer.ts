@@ -13,6 +13,7 @@ import { DEFAULT_PREFETCH, type ResolvedConsumer } from './consumer-options.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
+import { PartitionSessions } from './partition-sessions.ts'
 import { HandlerRunner, type HandlerTotals } from './runner.ts'
 import { MessageScheduler } from './scheduler.ts'
 import { followPartitions } from './topic-partitions.ts'
@@ -158,6 +159,7 @@ class ConsumerRun {
       store: this.#store,
       options: this.#options,
       scheduler: this.scheduler,
+      sessions: new PartitionSessions(this.#store, this.#options),
       parkingTurns: this.#parkingTurns,
       onSubscribed: () => this.#reportReady(),
       onFailed: this.#failed.reject,

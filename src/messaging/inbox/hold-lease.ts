@@ -12,19 +12,35 @@ import type { Transaction } from '../../store/store.ts'
  * @throws STALE_EPOCH
  */
 export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<LeaseEpoch> {
-  const { scope, name, epoch } = lease
+  const [held] = await holdLeases(tx, lease.scope, [lease])
+  if (held instanceof HoldfastError) throw held
+  return held as LeaseEpoch
+}
+
+/** Like `holdLease`, for several leases of one scope. In place of a stale lease, it returns the error. */
+export async function holdLeases(
+  tx: Transaction,
+  scope: string,
+  leases: readonly LeaseEpoch[],
+): Promise<(LeaseEpoch | HoldfastError)[]> {
   const { dialect } = tx.store
-  const [row] = await tx.query<{ epoch: string; owner: string; run: number }>(sql`
-    select epoch, owner, ${dialect.serverRun} as run
+  const names = leases.map(({ name }) => name)
+  const rows = await tx.query<{ name: string; epoch: string; owner: string; run: number }>(sql`
+    select name, epoch, owner, ${dialect.serverRun} as run
     from ${tx.store.table('lease')}
     where scope = ${scope}
-      and name = ${name}
+      and ${dialect.isOneOf(sql.ident('name'), 'text', names)}
+    order by name
     ${dialect.forKeyShare}`)
-  const current = row && BigInt(row.epoch)
-  const serverRun = Number(row?.run)
-  if (row && current === epoch && row.owner === lease.owner && serverRun === (lease.serverRun ?? serverRun))
-    return { scope, name, epoch, owner: row.owner, serverRun }
-  throw staleEpoch(lease, current)
+  return leases.map((lease) => {
+    const { name, epoch } = lease
+    const row = rows.find((one) => one.name === name)
+    const current = row && BigInt(row.epoch)
+    const serverRun = Number(row?.run)
+    if (row && current === epoch && row.owner === lease.owner && serverRun === (lease.serverRun ?? serverRun))
+      return { scope, name, epoch, owner: row.owner, serverRun }
+    return staleEpoch(lease, current)
+  })
 }
 
 export function staleEpoch({ scope, name, epoch }: LeaseEpoch, current?: bigint): HoldfastError {

@@ -7,25 +7,18 @@ import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { LeasedPart } from '../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import type { Store, Transaction } from '../../store/store.ts'
+import type { Store } from '../../store/store.ts'
 import type { Delivery, StoredPosition, Subscription } from '../broker/broker.ts'
 import { inboxSource } from '../consumer-id.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { readDeadKeys } from './dead-letter-statements.ts'
-import { holdLease, staleEpoch } from './hold-lease.ts'
+import { staleEpoch } from './hold-lease.ts'
 import type { MessageSource } from './message-source.ts'
-import { readKeyQueues } from './parked-rows.ts'
 import { Parking } from './parking.ts'
+import type { PartitionSessions } from './partition-sessions.ts'
 import { PositionKeeper } from './position-keeper.ts'
 import type { MessageScheduler } from './scheduler.ts'
-import { type ConsumerSession, closeSession, openSession } from './sessions.ts'
-import { noteOtherStore, type OwnMark, readOwnMark } from './takeover.ts'
-
-/**
- * The timeout for closing this consumer's session. If it stays open, the next holder of the
- * partition assumes that this consumer crashed. That only costs a few extra statements.
- */
-const CLOSE_MS = 2_000
+import type { ConsumerSession } from './sessions.ts'
+import { noteOtherStore, type OwnMark } from './takeover.ts'
 
 /** After a failure, a subscription is reported as healthy again once it has lasted this long. */
 const STEADY_MS = 1_000
@@ -38,6 +31,7 @@ interface PartitionContext {
   readonly store: Store
   readonly options: ResolvedConsumer
   readonly scheduler: MessageScheduler
+  readonly sessions: PartitionSessions
   readonly parkingTurns: PrioritySemaphore
   /** Called after each successful subscription. */
   readonly onSubscribed: () => void
@@ -156,25 +150,13 @@ export class ConsumerPartition implements LeasedPart {
    * @throws if the subscription fails or is lost
    */
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
-    const { life, store, options, scheduler, onSubscribed } = this.#context
-    const { group, prefetch, owner, retentionMs, isBrokerShared } = options
+    const { life, store, options, scheduler, sessions, onSubscribed } = this.#context
+    const { group, prefetch, owner } = options
     const topic = this.#topic
     const partition = Number(this.#lease.name)
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: inboxSource(group), topic, partition }
-    const { lease, hasCrashed, stored, keyQueues, deadKeys, mark } = await store.transaction(
-      async (tx) => {
-        const lease = await holdLease(tx, this.#lease)
-        return {
-          lease,
-          ...(await openSession(tx, session, { retentionMs, serverRun: lease.serverRun })),
-          keyQueues: await readKeyQueues(tx, place),
-          deadKeys: await readDeadKeys(tx, place),
-          mark: isBrokerShared ? await readOwnMark(tx, options) : undefined,
-        }
-      },
-      { isolation: 'read-committed', signal: stop },
-    )
+    const { lease, hasCrashed, stored, keyQueues, deadKeys, mark } = await sessions.open(this.#lease, stop)
     const lost = deferred<never>()
     const closed = new AbortController()
     const { signal, unlink } = linkSignals(this.#lease.signal, life.aborting)
@@ -248,8 +230,7 @@ export class ConsumerPartition implements LeasedPart {
       // The row in `inbox_session` is the only evidence of the previous consumer's crash. If subscribing has
       // failed, keep that evidence for the next subscription.
       if (subscription !== undefined || !hasCrashed) {
-        const close = async (tx: Transaction) => (await positions.saveLast(tx)) || closeSession(tx, session)
-        await store.transaction(close, { timeoutMs: CLOSE_MS, urgent: true }).catch((error: unknown) => {
+        await sessions.close(partition, positions).catch((error: unknown) => {
           life.log.warn(
             'could not record that this consumer has stopped reading; the next consumer will assume a crash',
             {

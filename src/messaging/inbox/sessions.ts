@@ -7,7 +7,7 @@
  * Release 0.1.0 knows no positions, so the stored one falls behind while it reads. It replaces `owner` but not
  * `position_owner`, and a position counts only while both are equal.
  */
-import { sql } from '../../store/sql/sql.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { GroupPosition, LogPlace, StoredPosition } from '../broker/broker.ts'
 
@@ -20,7 +20,17 @@ export interface ConsumerSession {
   readonly owner: string
 }
 
+interface ConsumerSessions extends Omit<ConsumerSession, 'partition'> {
+  readonly partitions: readonly number[]
+}
+
+interface SessionInbox {
+  readonly retentionMs: number
+  readonly serverRun: number | undefined
+}
+
 interface SessionRow {
+  readonly partition_no: unknown
   readonly owner: string
   readonly position_owner: string | null
   readonly position_offset: unknown
@@ -38,16 +48,30 @@ interface PositionDetails {
   readonly unacknowledged: readonly string[]
 }
 
-/** Records that `owner` reads the partition. Call it under the partition's lease. */
-export async function openSession(
+export interface OpenedSession {
+  readonly hasCrashed: boolean
+  readonly stored: StoredPosition | undefined
+}
+
+/** Records that `owner` reads the partitions. Call it under their leases. The results have the same order. */
+export async function openSessions(
   tx: Transaction,
-  session: ConsumerSession,
-  inbox: { readonly retentionMs: number; readonly serverRun: number | undefined },
-): Promise<{ hasCrashed: boolean; stored: StoredPosition | undefined }> {
-  const row = await readSession(tx, session)
+  sessions: ConsumerSessions,
+  inbox: SessionInbox,
+): Promise<OpenedSession[]> {
+  const rows = await readSessions(tx, sessions)
+  await writeOwner(tx, sessions)
+  return sessions.partitions.map((partition) =>
+    toOpenedSession(
+      rows.find((row) => Number(row.partition_no) === partition),
+      inbox,
+    ),
+  )
+}
+
+function toOpenedSession(row: SessionRow | undefined, inbox: SessionInbox): OpenedSession {
   const hasCrashed = row !== undefined && row.owner !== STOPPED
   const text = row?.position_owner === row?.owner ? row?.position_details : null
-  await writeOwner(tx, session, text != null)
   if (row === undefined || text == null) return { hasCrashed, stored: undefined }
   const { log, serverRun, anchor, oldest, unacknowledged }: PositionDetails = JSON.parse(text)
   // A crash leaves the position about a second behind. If the inbox has forgotten that second, going back would repeat it,
@@ -66,35 +90,36 @@ export async function openSession(
   }
 }
 
-async function readSession(
-  tx: Transaction,
-  { scope, partition }: ConsumerSession,
-): Promise<SessionRow | undefined> {
+function readSessions(tx: Transaction, { scope, partitions }: ConsumerSessions): Promise<SessionRow[]> {
+  const { dialect } = tx.store
   const table = tx.store.table('inbox_session')
-  const [row] = await tx.query<SessionRow>(sql`
+  return tx.query<SessionRow>(sql`
     select
-      owner, position_owner, position_offset, position_details,
-      ${tx.store.dialect.nowMs} - position_at_ms as age_ms,
+      partition_no, owner, position_owner, position_offset, position_details,
+      ${dialect.nowMs} - position_at_ms as age_ms,
       (select max(position_offset) from ${table} where scope = ${scope}) as furthest_offset
     from ${table}
     where scope = ${scope}
-      and partition_no = ${partition}`)
-  return row
+      and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)}`)
 }
 
-async function writeOwner(
-  tx: Transaction,
-  { scope, partition, owner }: ConsumerSession,
-  keepsPosition: boolean,
-): Promise<void> {
-  const position = keepsPosition
-    ? sql`position_owner = excluded.owner`
-    : sql`position_owner = null, position_offset = null, position_details = null, position_at_ms = null`
+/** Keeps each position that counts, and clears the others. */
+async function writeOwner(tx: Transaction, { scope, partitions, owner }: ConsumerSessions): Promise<void> {
+  const { dialect, table } = tx.store
+  const ifCounts = (value: Sql) =>
+    sql`case when s.position_owner = s.owner and s.position_details is not null then ${value} end`
+  const rows = partitions.toSorted((a, b) => a - b).map((partition) => [partition])
   await tx.execute(sql`
-    insert into ${tx.store.table('inbox_session')} (scope, partition_no, owner)
-    values (${scope}, ${partition}, ${owner})
+    insert into ${table('inbox_session')} as s (scope, partition_no, owner)
+    select ${scope}, given.partition_no, ${owner}
+    from ${dialect.rowsAs('given', [{ name: 'partition_no', type: 'integer' }], rows)}
+    where 1 = 1
     on conflict (scope, partition_no) do update
-    set owner = excluded.owner, ${position}`)
+    set owner = excluded.owner,
+      position_owner = ${ifCounts(sql`excluded.owner`)},
+      position_offset = ${ifCounts(sql`s.position_offset`)},
+      position_details = ${ifCounts(sql`s.position_details`)},
+      position_at_ms = ${ifCounts(sql`s.position_at_ms`)}`)
 }
 
 export interface PositionWrite {
@@ -137,12 +162,15 @@ export async function savePosition(
   return changed === 1
 }
 
-/** Records that the owner has stopped reading, and keeps any position. Has no effect if another owner reads now. */
-export async function closeSession(tx: Transaction, session: ConsumerSession): Promise<void> {
-  const { scope, partition, owner } = session
+/** Records that the owner has stopped reading, and keeps any position. Has no effect where another owner reads now. */
+export async function closeSessions(
+  tx: Transaction,
+  { scope, partitions, owner }: ConsumerSessions,
+): Promise<void> {
   const table = tx.store.table('inbox_session')
-  const isOwn = sql`scope = ${scope} and partition_no = ${partition} and owner = ${owner}`
+  const isListed = tx.store.dialect.isOneOf(sql`partition_no`, 'integer', partitions)
+  const isOwn = sql`scope = ${scope} and ${isListed} and owner = ${owner}`
   const remove = sql`delete from ${table} where ${isOwn} and position_details is null`
   const leave = sql`update ${table} set owner = ${STOPPED}, position_owner = ${STOPPED} where ${isOwn}`
-  if ((await tx.execute(remove)) === 0) await tx.execute(leave)
+  if ((await tx.execute(remove)) < partitions.length) await tx.execute(leave)
 }
