@@ -44,7 +44,11 @@ const optionsSchema = () =>
 export function databaseBroker(other: AnyHoldfast, options: DatabaseBrokerOptions = {}): DatabaseBroker {
   const { store, log } = internalsOf('databaseBroker', other)
   const resolved = resolveOptions('databaseBroker', optionsSchema(), options)
-  const { setMover: _, ...queue } = createQueue(store, {
+  const {
+    setMover: _,
+    search: __,
+    ...queue
+  } = createQueue(store, {
     ...resolved,
     use: 'broker',
     log: resolved.log ?? log,

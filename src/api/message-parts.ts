@@ -6,11 +6,13 @@
 import type { Log } from '../core/diagnostics/log.ts'
 import { isPermanent } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
+import { Wakeup } from '../core/time/wakeup.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import { consumerScope, escapePart } from '../messaging/consumer-id.ts'
 import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
 import { recordTransport } from '../messaging/inbox/consumer-life-cycle.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
+import { wakeRelays } from '../messaging/local-relays.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
 import type { ResolvedRelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { historyOnBroker } from '../messaging/queue/history.ts'
@@ -57,7 +59,10 @@ interface MessagePartsOptions {
     readonly owner: string | undefined
     readonly ttlMs: number
     readonly deadLetterPollIntervalMs?: number
+    readonly mayHaveRequests?: () => boolean
   }
+  /** True if a drain does not need this part yet. Call `startAwakened` when that changes. */
+  isDormant(part: 'relay' | DefinedConsumer): boolean
   /**
    * Starts a background component, such as a relay or a consumer, and adds it to the worker under this name.
    * Without `part`, removes the entry of that name.
@@ -68,6 +73,8 @@ interface MessagePartsOptions {
 export class MessageParts {
   readonly #options: MessagePartsOptions
   readonly #running = new Map<string, { readonly via: Broker; readonly part: Background | Consumer }>()
+  readonly #awakened = new Wakeup()
+  #isStarting = false
 
   constructor(options: MessagePartsOptions) {
     this.#options = options
@@ -86,6 +93,24 @@ export class MessageParts {
     })
   }
 
+  /** True from `startAwakened` until the parts have been added to the worker. */
+  get isStarting(): boolean {
+    return this.#isStarting
+  }
+
+  /** Starts the parts that are no longer dormant. */
+  startAwakened(): void {
+    this.#isStarting = true
+    this.#awakened.notify()
+  }
+
+  /** Makes the relays and the queue look for events now. */
+  wake(): void {
+    const { store, outbox, brokers } = this.#options.owner
+    for (const name of [outbox.name, ...brokers.keys()]) wakeRelays(store, name)
+    this.#options.queue.search()
+  }
+
   /**
    * Runs until the worker stops. The worker itself stops the relays and consumers that this method has
    * started.
@@ -102,7 +127,8 @@ export class MessageParts {
     })
     return runTogether(
       life,
-      (inner) => repeat(inner, 'follow the route of messages', () => this.#follow(startedAs(inner))),
+      (inner) =>
+        repeat(inner, 'follow the route of messages', () => this.#follow(startedAs(inner)), this.#awakened),
       ...[...brokers].map(
         ([name, transport]) =>
           (inner: Life) =>
@@ -130,8 +156,12 @@ export class MessageParts {
    * time until the route must be read again.
    */
   async #follow(life: Life): Promise<number> {
-    const { owner, log, queue, relay, moverTtlMs } = this.#options
-    const consumers = this.#options.consumers.filter(({ transport }) => transport === undefined)
+    const { owner, log, queue, relay, moverTtlMs, isDormant } = this.#options
+    const consumers = this.#options.consumers.filter((one) => one.transport === undefined && !isDormant(one))
+    if (isDormant('relay') && consumers.length === 0) {
+      life.started()
+      return STEADY_MS
+    }
     const { store, outbox } = owner
     // While an old snapshot is open, reading the route would scan all dead versions of the queue's head row. A running
     // mover notices a changed route by itself, so the read can be skipped.
@@ -153,7 +183,7 @@ export class MessageParts {
     }
     // The queue or broker that the route selects. Undefined if this worker is not configured for that broker.
     const target = route === ownRoute ? (broker ?? queue) : undefined
-    await this.#use(life, 'relay', target, (via) =>
+    await this.#use(life, 'relay', isDormant('relay') ? undefined : target, (via) =>
       via === queue
         ? createMover(store, queue, { ...relay, ttlMs: moverTtlMs, outbox: outbox.name, log })
         : createRelay(store, outbox.name, { ...relay, broker: via, log }),
@@ -165,6 +195,7 @@ export class MessageParts {
       await this.#consume(life, consumer, via)
     }
     life.started()
+    this.#isStarting = false
     if (route !== null && target === undefined) throw otherRoute(route)
     return isSettled ? STEADY_MS : MOVING_MS
   }
@@ -248,9 +279,14 @@ function partNameOf({ topic, name }: DefinedConsumer): string {
 
 /**
  * Calls `work` in a loop, with back-off after a failure. `work` returns the delay until its next call, or
- * undefined to leave the loop.
+ * undefined to leave the loop. `wakeup` ends that delay early.
  */
-async function repeat(life: Life, name: string, work: () => Promise<number | undefined>): Promise<void> {
+async function repeat(
+  life: Life,
+  name: string,
+  work: () => Promise<number | undefined>,
+  wakeup = new Wakeup(),
+): Promise<void> {
   const activity = life.activity(name)
   while (!life.stopping.aborted) {
     let waitMs: number | undefined
@@ -263,6 +299,6 @@ async function repeat(life: Life, name: string, work: () => Promise<number | und
       waitMs = activity.failed(error)
     }
     if (waitMs === undefined) return
-    await life.clock.sleep(waitMs, life.stopping).catch(() => {})
+    await wakeup.wait(waitMs, life.stopping)
   }
 }

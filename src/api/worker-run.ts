@@ -4,7 +4,7 @@ import { createCleanup } from '../admin/cleanup.ts'
 import { HistoryWriter, type WorkTotals } from '../admin/history.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
-import { aborted, linkSignals, orAbort, throwIfAborted } from '../core/time/abort.ts'
+import { linkSignals, orAbort, throwIfAborted } from '../core/time/abort.ts'
 import { deferred } from '../core/time/deferred.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
@@ -21,7 +21,9 @@ import { requireSchema } from '../store/transaction/schema-check.ts'
 import { scopeOf } from '../work/rows/rows.ts'
 import { createBarrierCleanup } from '../work/runner/retention.ts'
 import { WorkRunner } from '../work/runner/runner.ts'
-import { hasDueWork, mayStayIdle, scopesOf } from './due-work.ts'
+import { CHECK_MAX_MS, CheckPlanner, LOOK_MS, type WorkerActivity } from './drain/check-planner.ts'
+import { findDormantParts } from './drain/dormant-parts.ts'
+import { type DrainPart, findDueWork, partsOf, scopesOf } from './drain/due-work.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 import { MessageParts } from './message-parts.ts'
 import type { DrainOptions, ResolvedWorkerOptions } from './worker-options.ts'
@@ -32,7 +34,8 @@ import type { DrainOptions, ResolvedWorkerOptions } from './worker-options.ts'
  */
 const CLEANUP_SHARE = 0.25
 const HISTORY_TIMEOUT_MS = 1_000
-const DRAIN_POLL_MS = 10
+/** A drain wakes the queue when it finds events, so the queue's own polls can be rare. */
+const DRAIN_QUEUE_POLLS = { minPollIntervalMs: 1_000, maxPollIntervalMs: 1_000 }
 
 /**
  * The background components (*parts*) of a worker, such as its relay, consumers and runner, from one `start`
@@ -51,8 +54,10 @@ export class WorkerRun {
   readonly #parts = new Map<string, Background>()
   readonly #work: WorkRunner | undefined
   readonly #history: HistoryWriter
-  /** True if a drain has found nothing to do, and has started no relay, consumer or runner. */
-  #staysIdle = false
+  /** The parts that a drain has not started, because they have had no work. Undefined until that is known. */
+  #dormant: Set<DrainPart> | undefined
+  /** True if the drain's latest check has found an operator's request for a consumer. */
+  #hasRequests = false
   /**
    * Resolves after the first batch of cleanup. A drain waits for this before it looks for work, so that the
    * two do not overlap and an idle drain needs only one connection.
@@ -69,34 +74,38 @@ export class WorkerRun {
     const { store } = owner
     const log = isDrain ? withInfoAsDebug(owner.log) : owner.log
     const pick = <T>(forDrain: T) => (isDrain ? forDrain : undefined)
-    const quick = pick({ minPollIntervalMs: 2, maxPollIntervalMs: DRAIN_POLL_MS })
     this.isDrain = isDrain
     this.#owner = owner
     this.#all = all
     this.#options = options
     this.#history = new HistoryWriter(store, () => this.#totals())
-    this.#queue = createQueue(store, { ...options.queue, ...quick, use: isDrain ? 'drain' : 'worker', log })
+    this.#queue = createQueue(store, {
+      ...options.queue,
+      ...pick(DRAIN_QUEUE_POLLS),
+      use: isDrain ? 'drain' : 'worker',
+      log,
+    })
     const { owner: label, ttlMs, relay } = options
     this.#messages = new MessageParts({
       owner,
       log,
       queue: this.#queue,
-      relay: { ...relay, ...quick, owner: label, ttlMs: relay.ttlMs ?? ttlMs ?? RELAY_TTL_MS },
+      relay: { ...relay, owner: label, ttlMs: relay.ttlMs ?? ttlMs ?? RELAY_TTL_MS },
       moverTtlMs: relay.ttlMs ?? ttlMs ?? CONSUMER_TTL_MS,
       shared: {
         owner: label,
         ttlMs: ttlMs ?? CONSUMER_TTL_MS,
-        ...pick({ deadLetterPollIntervalMs: 50 }),
+        ...pick({ deadLetterPollIntervalMs: 50, mayHaveRequests: () => this.#hasRequests }),
       },
       consumers: all.flatMap(({ consumer }) => consumer ?? []),
+      isDormant: (part) => this.#dormant?.has(part) === true,
       setPart: (name, part) => this.#setPart(name, part),
     })
-    const others = new Map<string, Background>()
     if (options.runner.definitions.length > 0) {
-      const forDrain = pick({ pollIntervalMs: DRAIN_POLL_MS, parkDelayMs: 0, isDrain })
+      const forDrain = pick({ pollIntervalMs: CHECK_MAX_MS, parkDelayMs: 0, isDrain })
       this.#work = new WorkRunner(store, { ...options.runner, ...forDrain, log })
-      others.set('work', this.#work)
     }
+    const others = new Map<string, Background>()
     for (const { part } of all) if (part !== undefined && !isDrain) others.set(part.name, part.create())
     const cleanup = {
       name: 'delete expired rows',
@@ -114,12 +123,10 @@ export class WorkerRun {
         await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
         const consumers = all.flatMap(({ consumer, unsubscribed }) => consumer ?? unsubscribed ?? [])
         await orAbort(resolveGroups(store, consumers, log), life.stopping)
-        this.#staysIdle =
-          isDrain && (await orAbort(mayStayIdle(owner, all, options.queue.partitions), life.stopping))
-        if (this.#staysIdle) {
-          life.started()
-          return aborted(life.stopping)
-        }
+        this.#dormant ??= isDrain
+          ? await orAbort(findDormantParts(owner, all, options.queue.partitions), life.stopping)
+          : new Set()
+        if (!this.#dormant.has('runner')) this.#setPart('work', this.#work)
         for (const [name, part] of others) this.#setPart(name, part)
         await runTogether(
           life,
@@ -194,17 +201,20 @@ export class WorkerRun {
     )
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
     // The work that has just finished may have left more rows to delete.
-    const isClean = (await first) && (this.#all.length === 0 || this.#staysIdle)
+    const isClean = (await first) && (this.#all.length === 0 || this.#parts.size === 0)
     if (isIdle && !isClean && !timeout.aborted)
       await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
     const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)
     if (this.stopped === undefined) await this.#tolerate(this.#history.flush(last), last)
-    if (isIdle && this.isDrain)
-      await this.#tolerate(
-        orAbort(recordDrain(this.#owner.store, scopesOf(this.#owner, this.#all)), last),
-        last,
-      )
+    if (this.isDrain) await this.#tolerate(orAbort(this.#recordDrain(isIdle), last), last)
     return isIdle && (await havePassed)
+  }
+
+  /** A dormant part has no work left even if others have, and it leaves no lease that `status` could see. */
+  async #recordDrain(isIdle: boolean): Promise<void> {
+    const parts = isIdle ? partsOf(this.#all) : [...(this.#dormant ?? [])]
+    const scopes = parts.flatMap((part) => scopesOf(this.#owner, this.#all, part))
+    if (scopes.length > 0) await recordDrain(this.#owner.store, scopes)
   }
 
   /**
@@ -224,44 +234,81 @@ export class WorkerRun {
     const hasBroker =
       this.#owner.openBroker !== undefined || this.#all.some(({ consumer }) => consumer?.transport)
     const quietMs = hasBroker ? idleMs : 0
-    let quiet: { readonly sinceMs: number; readonly progress: number } | undefined
+    const checks = new CheckPlanner(clock.monotonic())
+    let quiet: { readonly sinceMs: number; readonly attempts: number } | undefined
+    const hasBeenQuiet = () => quiet !== undefined && clock.monotonic() - quiet.sinceMs >= quietMs
     while (this.stopped === undefined) {
       throwIfAborted(signal)
       for (const part of [this.#main, ...this.#parts.values()])
         if (part.health().state === 'failed') await part.done
       const leftMs = endMs - clock.monotonic()
       if (leftMs <= 0) break
-      const late = linkSignals(AbortSignal.timeout(Math.ceil(leftMs)), signal)
-      const progress = await orAbort(this.#progressIfIdle(), late.signal)
-        .finally(late.unlink)
-        .catch((error: unknown) => {
-          if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
-          return undefined // the worker's components already log a database outage
-        })
-      if (progress === undefined) quiet = undefined
-      else if (quiet?.progress !== progress) quiet = { sinceMs: clock.monotonic(), progress }
-      if (quiet !== undefined && clock.monotonic() - quiet.sinceMs >= quietMs) return true
-      await clock.sleep(DRAIN_POLL_MS, signal)
+      if (checks.takeTurn(this.#activity(), clock.monotonic()) || hasBeenQuiet()) {
+        const attempts = await this.#checkWithin(leftMs, signal)
+        if (attempts === undefined) quiet = undefined
+        else if (quiet?.attempts !== attempts) quiet = { sinceMs: clock.monotonic(), attempts }
+        if (hasBeenQuiet()) return true
+      }
+      await clock.sleep(LOOK_MS, signal)
     }
     return false
   }
 
-  /** Returns the number of finished attempts if no work is due or in flight. Otherwise returns undefined. */
-  async #progressIfIdle(): Promise<number | undefined> {
-    const progress = (): number | undefined => {
-      const stats = this.#messages.consumers.map((consumer) => consumer.stats())
-      // A consumer whose handlers fail reports `waiting`. That must not keep the drain running, because its
-      // retries may not be due for a long time.
-      const waiting = Object.values(this.health().parts).filter(({ state }) => state !== 'working').length
-      if (waiting > stats.filter((s) => s.isFailing).length || stats.some((s) => s.running > 0))
+  #checkWithin(timeoutMs: number, signal: AbortSignal | undefined): Promise<number | undefined> {
+    const late = linkSignals(AbortSignal.timeout(Math.ceil(timeoutMs)), signal)
+    return orAbort(this.#check(), late.signal)
+      .finally(late.unlink)
+      .catch((error: unknown) => {
+        if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
         return undefined
-      return stats.reduce((sum, s) => sum + s.handled + s.duplicates + s.retries + s.deadLetters, 0)
-    }
-    if (this.#owner.store.schemaCheck.state !== 'passed') await requireSchema(this.#owner.store)
-    const before = progress()
-    if (this.#staysIdle) return 0
-    if (before === undefined || (await hasDueWork(this.#owner, this.#all))) return undefined
-    return before === progress() ? before : undefined
+      })
+  }
+
+  /**
+   * Asks the store for due work, and passes it to its parts. Returns the number of the consumers' finished attempts if
+   * no work is due or in flight. Otherwise returns undefined.
+   */
+  async #check(): Promise<number | undefined> {
+    const { store } = this.#owner
+    if (store.schemaCheck.state !== 'passed') await requireSchema(store)
+    if (this.#dormant === undefined) return undefined
+    const before = this.#activity()
+    const { parts, hasRequests } = await findDueWork(this.#owner, this.#all)
+    this.#hasRequests = hasRequests
+    for (const part of parts)
+      if (this.#dormant.delete(part)) this.#start(part)
+      else if (this.isDrain && !before.isBusy) this.#wake(part)
+    const after = this.#activity()
+    const isIdle = parts.size === 0 && !before.isBusy && !after.isBusy && before.attempts === after.attempts
+    return isIdle ? after.attempts : undefined
+  }
+
+  #start(part: DrainPart): void {
+    if (part === 'runner') this.#setPart('work', this.#work)
+    else this.#messages.startAwakened()
+  }
+
+  #wake(part: DrainPart): void {
+    if (part === 'runner') this.#work?.wake()
+    else this.#messages.wake()
+  }
+
+  #activity(): WorkerActivity & { readonly attempts: number } {
+    const consumers = this.#messages.consumers.map((consumer) => consumer.stats())
+    const work = this.#work?.stats()
+    // A consumer whose handlers fail reports `waiting`. That must not keep the drain running, because its
+    // retries may not be due for a long time.
+    const notWorking = Object.values(this.health().parts).filter(({ state }) => state !== 'working').length
+    const isBusy =
+      notWorking > consumers.filter((s) => s.isFailing).length ||
+      this.#messages.isStarting ||
+      consumers.some((s) => s.running > 0) ||
+      (work !== undefined && work.inMemory > work.waiting)
+    const attempts = consumers.reduce(
+      (sum, s) => sum + s.handled + s.duplicates + s.retries + s.deadLetters,
+      0,
+    )
+    return { isBusy, attempts, progress: attempts + this.#parts.size + (work?.commits ?? 0) }
   }
 
   /** The history only feeds the studio's charts, so writing it must not fail a stop or delay it for long. */

@@ -1,5 +1,5 @@
 /** Runs the module's worker together with the workers that the application has in its providers. */
-import { hasDueWork } from '../../api/due-work.ts'
+import { findDueWork } from '../../api/drain/due-work.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { type DefinedWork, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
 import { nameOf, type Worker } from '../../api/worker.ts'
@@ -76,7 +76,7 @@ export function combineWorkers(
       ) {
         const results = await Promise.all(workers.map((worker) => worker.drain(left)))
         if (results.includes(false)) return false
-        if (workers.length === 1 || !(await hasDueWork(owner, all))) return true
+        if (workers.length === 1 || (await findDueWork(owner, all)).parts.size === 0) return true
         if (clock.monotonic() >= endMs) return false
       }
     },

@@ -158,6 +158,8 @@ export interface ResolvedConsumer extends ConsumerDefinition {
    * position (broker/store-mark.ts).
    */
   readonly isBrokerShared?: boolean | undefined
+  /** While this returns false, the consumer does not poll for an operator's requests. A drain looks for them itself. */
+  readonly mayHaveRequests?: (() => boolean) | undefined
   readonly prefetch: number
   /** The partitions of a killed process are taken over after this time. */
   readonly ttlMs: number

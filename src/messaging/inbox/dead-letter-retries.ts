@@ -85,7 +85,8 @@ export async function retryDeadLetters(
 
   await every(life, { name: 'read retry requests', intervalMs, isDelayed: true }, async (signal) => {
     const open = consumer.sources()
-    if (open.length === 0 || !(await orAbort(hasRequests(store, group, 0.7 * intervalMs), signal))) return
+    if (open.length === 0 || options.mayHaveRequests?.() === false) return
+    if (!(await orAbort(hasRequests(store, group, 0.7 * intervalMs), signal))) return
     await retryParked(store, group, open)
     const partitions = consumer.partitionNames.length
     const { deadLetters, isAll } = await store.transaction(

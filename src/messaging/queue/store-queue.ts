@@ -19,9 +19,10 @@ import { runTogether } from '../../primitives/worker/run-together.ts'
 import { Announcer } from '../../store/notifications.ts'
 import type { Store } from '../../store/store.ts'
 import { readStoreId } from '../../store/transaction/schema-check.ts'
-import type { Broker, PublishResult } from '../broker/broker.ts'
+import type { Broker, PublishResult, SubscribeOptions } from '../broker/broker.ts'
 import { checkSubscription } from '../broker/check.ts'
 import { BrokerLifecycle } from '../broker/lifecycle.ts'
+import { OncePerKey } from '../broker/once-per-key.ts'
 import { findReplacedGroups, markGroup } from './group-owner.ts'
 import { registerGroup } from './log.ts'
 import { OriginVerifier } from './origin-verifier.ts'
@@ -105,6 +106,8 @@ export interface DatabaseBroker extends Broker {
 export interface WorkerQueue extends DatabaseBroker {
   /** Starts or stops moving an outbox's messages to the queue. Returns the loop that does so. */
   setMover(mover: Mover | undefined): QueueLoop
+  /** Looks for new messages for all subscriptions, without waiting for the next poll. */
+  search(): void
 }
 
 /** How long a read or a deletion may take after the last subscription has closed. */
@@ -124,6 +127,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
   const loop = new QueueLoop(store, { ...options, isListening: use !== 'drain' })
   const announcer = new Announcer(store, 'messages', log)
   const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
+  const joining = new OncePerKey<bigint>()
   /** Runs the loop and deletes old messages. Undefined while unused, so that the process can exit. */
   let task: Background | undefined
   let stopped: Promise<unknown> = Promise.resolve()
@@ -147,13 +151,9 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       lifecycle.assertOpen()
       checkSubscription(given, partitions)
       checkArguments('broker.subscribe', isFunction('deliver', deliver))
-      const registered = await registerGroup(
-        store,
-        { ...given, from: given.from ?? 'earliest', partitions },
-        lifecycle.signal,
-      )
-      const groupId =
-        given.storeMark === undefined ? registered : await markGroup(store, given, lifecycle.signal)
+      // A consumer subscribes to its partitions together, so they share these statements.
+      const key = JSON.stringify([given.topic, given.group, given.storeMark])
+      const groupId = await joining.run(key, () => joinGroup(given).finally(() => joining.forget(key)))
       const subscription: QueueSubscription = new QueueSubscription({
         ...given,
         groupId,
@@ -178,6 +178,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       startOrStop()
       return loop
     },
+    search: () => loop.search(),
     async declare(given) {
       lifecycle.assertOpen()
       const group = resolveOptions('broker.declare', DeclareOptions, given)
@@ -194,6 +195,13 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
     [Symbol.asyncDispose]: () => queue.close(),
   }
   return queue
+
+  /** Returns the id of the subscriber's group. */
+  async function joinGroup(given: SubscribeOptions): Promise<bigint> {
+    const group = { ...given, from: given.from ?? 'earliest', partitions }
+    const id = await registerGroup(store, group, lifecycle.signal)
+    return given.storeMark === undefined ? id : markGroup(store, given, lifecycle.signal)
+  }
 
   function startOrStop(): void {
     loop.notify()
