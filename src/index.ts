@@ -18,7 +18,7 @@ export type {
   EventInfo,
   EventSchemas,
   EventToEncode,
-  PublishOptions,
+  EventToPublish,
   ReceivedEvent,
   Topic,
   TopicConsumer,
@@ -26,6 +26,7 @@ export type {
   TopicDefinition,
 } from './api/topic.ts'
 export type { DecodedEvent, EncodedRecord } from './api/topic-format.ts'
+export type { PublishOptions } from './api/topic-publishing.ts'
 export type { ScheduleOptions } from './api/work-definition.ts'
 export type { Worker } from './api/worker.ts'
 export type { WorkerDrainOptions, WorkerOptions } from './api/worker-options.ts'

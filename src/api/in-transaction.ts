@@ -29,11 +29,11 @@ export function inTransactionOf<T>(
 export function stepsInOrAlone<T>(
   tx: unknown,
   options: CallOptions & { readonly mayRunAlone: true },
-  identify: () => WriteIdentity | undefined,
+  identify: () => readonly (WriteIdentity | undefined)[],
   steps: (open: Transaction) => Steps<T>,
 ): Promise<T> {
   const called = stepsIn(tx as AnyTransaction, options, steps)
-  return isHoldfast(tx) ? reportToAttempt(options.store, called, () => [identify()]) : called
+  return isHoldfast(tx) ? reportToAttempt(options.store, called, identify) : called
 }
 
 /** Like `inTransactionOf`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */

@@ -22,8 +22,11 @@ function payloadsOf(tx: Transaction, id: string): Map<string, unknown> {
   return payloads
 }
 
-/** @throws CONFIG_INVALID if the same work has published other data under this id */
-export function notePublished(tx: Transaction, id: string, { topic, payload }: OutboundMessage): void {
+/**
+ * Returns a function that takes the note back, in case the event is not published after all.
+ * @throws CONFIG_INVALID if the same work has published other data under this id
+ */
+export function notePublished(tx: Transaction, id: string, { topic, payload }: OutboundMessage): () => void {
   const payloads = payloadsOf(tx, id)
   const name = `${topic}\0${id}`
   checkArguments(
@@ -33,7 +36,9 @@ export function notePublished(tx: Transaction, id: string, { topic, payload }: O
       'another event was just published with this id, so consumers would skip this one; ' +
         'give each event its own id, but keep that of the first, which a retry could otherwise repeat',
   )
+  if (payloads.has(name)) return () => {}
   payloads.set(name, payload)
+  return () => void payloads.delete(name)
 }
 
 export function noteCancelled(tx: Transaction, topic: string, id: string): void {

@@ -8,7 +8,6 @@ import { hashToUuid } from '../core/text/uuid.ts'
 import { checkArguments, isFunction, isName, isObject, isSchema } from '../core/validation/arguments.ts'
 import {
   count,
-  delay,
   type EntriesOf,
   flag,
   functionOf,
@@ -17,12 +16,11 @@ import {
   oneOf,
   resolveOptions,
   storedName,
-  TEN_YEARS_MS,
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import type { SubjectOption } from '../core/validation/subject.ts'
-import { applicationHeaders, isReservedHeader } from '../messaging/broker/record.ts'
+import { applicationHeaders } from '../messaging/broker/record.ts'
 import {
   type BatchHandler,
   ConsumerOptions,
@@ -44,7 +42,6 @@ import type { CommandTopic } from '../work/definition/definition.ts'
 import { MESSAGE_HEADERS } from '../work/saga/message-step.ts'
 import { admitSagaMessage, recordDeadCommand, sagaHandlers } from './barriers.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
-import { stepsInOrAlone } from './in-transaction.ts'
 import {
   type AnyHoldfast,
   type DefinedConsumer,
@@ -53,8 +50,8 @@ import {
   WORK,
   type WorkDefinition,
 } from './internals.ts'
-import { noteCancelled, notePublished } from './repeated-ids.ts'
 import { type Decode, type Encode, TopicFormat } from './topic-format.ts'
+import { type PublishOptions, publishingMethods } from './topic-publishing.ts'
 
 /** The schema of each event type. Any Standard Schema works, for example from zod, valibot or arktype. */
 export type EventSchemas = Readonly<Record<string, StandardSchemaV1>>
@@ -129,24 +126,10 @@ export type EventToEncode<E extends EventSchemas> = {
   }
 }[keyof E & string]
 
-export interface PublishOptions {
-  /**
-   * Identifies the event. If you publish twice with the same id and type, each consumer handles the first event and
-   * skips the second, as long as it remembers the first (its `retentionMs`). Default: a random UUID.
-   *
-   * Within one transaction, you can repeat an id with the same type and data, and each consumer handles one
-   * event. If the type or data differ, `publish` throws `CONFIG_INVALID`, because the second event would be
-   * lost. Give each event its own id.
-   */
-  readonly id?: string | undefined
-  /**
-   * Delays the event by this many milliseconds, or until this Date, by the database's clock. A time in the
-   * past means now. Events with the same key that you publish later do not wait for it. Default 0.
-   */
-  readonly delayMs?: number | Date | undefined
-  /** Consumers receive the headers unchanged. They have at most 16 KiB in total. Default: none. */
-  readonly headers?: Readonly<Record<string, string>> | undefined
-}
+/** An item of `publishMany`: the arguments of `publish` in one object. */
+export type EventToPublish<E extends EventSchemas> = {
+  [Type in keyof E & string]: { readonly type: Type; readonly data: SchemaInput<E[Type]> } & PublishOptions
+}[keyof E & string]
 
 export interface EventInfo {
   readonly id: string
@@ -264,6 +247,17 @@ export interface Topic<Tx, E extends EventSchemas> extends CommandTopic<E> {
     options?: PublishOptions,
   ): Promise<{ readonly id: string }>
   /**
+   * Like `publish` for each event in turn, but one statement inserts them all. Use it for imports and other long lists,
+   * because in a database library's transaction, each `publish` takes a round trip. Returns the ids in the same order.
+   *
+   * @throws the errors of `publish`, which name the index of the event. No event is added then.
+   * @example
+   * ```ts
+   * await hf.transaction((tx) => orders.publishMany(tx, [{ type: 'paid', data: order, id: `paid-${order.id}` }]))
+   * ```
+   */
+  publishMany(tx: Tx | AnyHoldfast, events: readonly EventToPublish<E>[]): Promise<{ readonly id: string }[]>
+  /**
    * Cancels the events that were published with `delayMs` and this id. If your transaction rolls back, they stay.
    *
    * To reschedule an event, publish it with a new id. If the old event was already handled, consumers would skip
@@ -351,15 +345,6 @@ const consumerEntries = {
 } satisfies EntriesOf<TopicConsumerOptions>
 const SingleOptions = v.object(consumerEntries)
 const BatchOptions = v.object({ ...consumerEntries, maxBatchSize: v.optional(count(1, 10_000), 100) })
-
-const Publish = v.object({
-  id: v.optional(storedName()),
-  // The delay may exceed the limit of `setTimeout`, because the due time is stored in the database.
-  delayMs: v.optional(delay(TEN_YEARS_MS)),
-  headers: v.optional(
-    valueThat<Record<string, string>>('an object of strings', (value) => isObject('headers', value) === true),
-  ),
-} satisfies EntriesOf<PublishOptions>)
 
 /** @throws CONFIG_INVALID with all problems */
 export function defineTopic<Tx, E extends EventSchemas>(
@@ -455,23 +440,6 @@ export function defineTopic<Tx, E extends EventSchemas>(
     }
   }
 
-  const publishCall = {
-    subject: 'topic.publish',
-    store: owner.store,
-    queues: true,
-    mayRunAlone: true,
-  } as const
-
-  function* publish(tx: Transaction, type: string, data: unknown, options: PublishOptions | undefined) {
-    const message = yield* format.toMessage(
-      type,
-      data,
-      options === undefined ? undefined : resolvePublishOptions(options),
-    )
-    if (options?.id !== undefined) notePublished(tx, options.id, message)
-    return yield* outbox.publishSteps(tx, message)
-  }
-
   return {
     [INTERNALS]: {
       outbox,
@@ -480,25 +448,7 @@ export function defineTopic<Tx, E extends EventSchemas>(
     },
     name: topic,
 
-    publish: (tx, type, data, options) =>
-      stepsInOrAlone(
-        tx,
-        publishCall,
-        () => (options?.id === undefined ? undefined : ['publish', topic, options.id]),
-        (open) => publish(open, type, data, options),
-      ),
-
-    cancel: (tx, id) =>
-      stepsInOrAlone(
-        tx,
-        { subject: 'topic.cancel', store: owner.store, mayRunAlone: true },
-        () => ['cancel event', topic, id],
-        (open) => {
-          checkArguments('topic.cancel', isName('id', id))
-          noteCancelled(open, topic, id)
-          return outbox.cancelSteps(open, topic, id)
-        },
-      ),
+    ...publishingMethods(owner.store, outbox, topic, format),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))
@@ -573,15 +523,4 @@ function causeOf(event: {
   return /^[\da-f]{8}-[\da-f]{4}-8/.test(event.id)
     ? event.idempotencyKey
     : [event.idempotencyKey, event.publishedAtMs]
-}
-
-function resolvePublishOptions(given: PublishOptions): PublishOptions {
-  const options = resolveOptions('topic.publish', Publish, given)
-  checkArguments(
-    'topic.publish',
-    ...Object.keys(options.headers ?? {}).map(
-      (name) => !isReservedHeader(name) || `the header ${name} is reserved`,
-    ),
-  )
-  return options
 }

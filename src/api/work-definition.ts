@@ -180,7 +180,7 @@ export function createDefinition<
     tx: unknown,
     identify: () => WriteIdentity,
     steps: (open: Transaction) => Steps<T>,
-  ) => stepsInOrAlone(tx, { subject: call, store, mayRunAlone: true }, identify, steps)
+  ) => stepsInOrAlone(tx, { subject: call, store, mayRunAlone: true }, () => [identify()], steps)
   const prepareItems = (items: unknown) => prepareMany(store, definition, items, resolveStart)
   return {
     [WORK]: { owner, definition },

@@ -26,6 +26,7 @@ it('a write joins the transaction if given tx and autocommits if given hf, but r
   /** Pairs of a query and a call. The call's write changes the query's result. */
   const writes: [string, Call][] = [
     ['select 1 from holdfast.holdfast_outbox', (tx) => orders.publish(tx, 'paid', 1)],
+    ['select 1 from holdfast.holdfast_outbox', (tx) => orders.publishMany(tx, [{ type: 'paid', data: 2 }])],
     ['select 1 from holdfast.holdfast_outbox_later', (tx) => orders.cancel(tx, 'later')],
     ['select id from holdfast.holdfast_work', (tx) => trip.start(tx, 1)],
     ['select id from holdfast.holdfast_work', (tx) => trip.startMany(tx, [{ input: 2 }])],

@@ -22,6 +22,8 @@ export interface Published {
 /** The outbox of all topics that do not specify their own broker. */
 export const DEFAULT_OUTBOX = 'default'
 
+const BATCH_CHARACTERS = 16_000_000
+
 /** A cancellation is queued like a message, so that a rollback to a savepoint discards it too. */
 type Queued = OutboxRow | { readonly cancels: OutboxRow }
 
@@ -57,7 +59,13 @@ export class Outbox {
    * @throws PAYLOAD_INVALID with the path of each invalid field. The message is not added.
    */
   async publish(tx: Transaction, message: OutboundMessage): Promise<Published> {
-    return runSteps(this.publishSteps(tx, message))
+    return runSteps(this.#publishSteps(tx, message))
+  }
+
+  *#publishSteps(tx: Transaction, message: OutboundMessage): Steps<Published> {
+    const row = yield* this.toRow(tx, message)
+    yield* this.addRows(tx, [row])
+    return { id: row.id }
   }
 
   /**
@@ -69,16 +77,26 @@ export class Outbox {
     prepareMessage(this.#options, message)
   }
 
-  /** Implements `publish` as a generator, so that it can also run in a synchronous SQLite transaction. */
-  *publishSteps(tx: Transaction, message: OutboundMessage): Steps<Published> {
-    const row = createRow(this.#options, yield* withCausedId(tx, withContext(this.store, message)))
-    if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
-    else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
-      yield tx.runWrites([insertOne(tx.store, this.name, row)])
-      this.#wakeAfter(tx, [row])
+  /** The first half of `publish`: encodes a message for `addRows`, and writes nothing. */
+  *toRow(tx: Transaction, message: OutboundMessage): Steps<OutboxRow> {
+    return createRow(this.#options, yield* withCausedId(tx, withContext(this.store, message)))
+  }
+
+  /** The second half of `publish`, for any number of messages, which keep their order. */
+  *addRows(tx: Transaction, rows: readonly OutboxRow[]): Steps<void> {
+    const [first] = rows
+    if (first === undefined) return
+    if (!(tx instanceof JoinedScope)) {
+      for (const row of rows) tx.beforeCommit(this.#flush, row)
+      return
+    }
+    const isProvisional =
+      tx.store.dialect.name === 'postgres' && rows.every((row) => row.lockId === undefined)
+    if (isProvisional && rows.length === 1 && first.delayMs === 0) {
+      yield tx.runWrites([insertOne(tx.store, this.name, first)])
+      this.#wakeAfter(tx, rows)
       yield* wait(failpoint('outbox.publish.flushed'))
-    } else yield* this.#write(tx, [row])
-    return { id: row.id }
+    } else yield* this.#write(tx, rows, { isProvisional })
   }
 
   /**
@@ -116,16 +134,17 @@ export class Outbox {
   /**
    * Inserts the rows. If Holdfast opened the transaction, returns the INSERTs for the store to execute.
    */
-  *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql[]> {
+  *#write(tx: Transaction, rows: readonly OutboxRow[], { isProvisional = false } = {}): Steps<Sql[]> {
     const { dialect } = tx.store
     const { ready, later } = splitByDelay(rows)
     const lockIds = new Set(ready.flatMap((row) => (row.lockId === undefined ? [] : [row.lockId])))
     // Lock the keys before the INSERT assigns sequence numbers. The next writer of a key then gets its number
     // only after this transaction has committed.
     if (lockIds.size > 0 && dialect.lockIds !== undefined) yield* query(tx, dialect.lockIds([...lockIds]))
-    const inserts: Sql[] = []
-    if (later.length > 0) inserts.push(insertLater(tx.store, this.name, later))
-    if (ready.length > 0) inserts.push(insertMessages(tx.store, this.name, ready))
+    const inserts = [
+      ...inBatches(later).map((batch) => insertLater(tx.store, this.name, batch)),
+      ...inBatches(ready).map((batch) => insertMessages(tx.store, this.name, batch, { isProvisional })),
+    ]
     if (tx.joined) for (const insert of inserts) yield* execute(tx, insert)
     else expectAtRelays(tx.store, this.name, ready)
     this.#wakeAfter(tx, rows)
@@ -153,6 +172,21 @@ function splitByDelay(rows: readonly OutboxRow[]): {
     ready: rows.filter((row) => row.delayMs === 0),
     later: rows.filter((row) => row.delayMs > 0),
   }
+}
+
+/** Splits rows into the batches of one INSERT each, because drivers and servers limit the size of a parameter. */
+function inBatches(rows: readonly OutboxRow[]): OutboxRow[][] {
+  const batches: OutboxRow[][] = []
+  let size = Number.POSITIVE_INFINITY
+  for (const row of rows) {
+    if (size >= BATCH_CHARACTERS) {
+      batches.push([])
+      size = 0
+    }
+    batches.at(-1)?.push(row)
+    size += row.payload.length + (row.headers?.length ?? 0)
+  }
+  return batches
 }
 
 /** Adds the caller's context, unless the message already has one, as the message of a saga does. */

@@ -21,12 +21,25 @@ const READY_COLUMNS: readonly InsertColumn[] = [
   { name: 'has_random_id', type: 'integer' },
 ]
 
-/** Appends messages in the order of `rows`. The database assigns their sequence numbers. */
-export function insertMessages(store: Store, name: string, rows: readonly OutboxRow[]): Sql {
+const PROVISIONAL_COLUMNS: readonly InsertColumn[] = [
+  ...READY_COLUMNS,
+  { name: 'is_provisional', type: 'integer' },
+]
+
+/**
+ * Appends messages in the order of `rows`. The database assigns their sequence numbers. For `isProvisional`, see
+ * `insertOne`.
+ */
+export function insertMessages(
+  store: Store,
+  name: string,
+  rows: readonly OutboxRow[],
+  { isProvisional = false } = {},
+): Sql {
   return store.dialect.insertRows(
     store.table('outbox'),
-    READY_COLUMNS,
-    rows.map((row) => readyValues(name, row)),
+    isProvisional ? PROVISIONAL_COLUMNS : READY_COLUMNS,
+    rows.map((row) => (isProvisional ? [...readyValues(name, row), 1] : readyValues(name, row))),
   )
 }
 

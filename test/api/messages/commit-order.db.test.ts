@@ -36,6 +36,19 @@ it('hands the events of a slow transaction to consumers after those that have co
   expect(await handled()).toEqual([700, 500, 501])
 })
 
+it('does the same for a list of events', async () => {
+  const { hf, dishes, begin, handled } = await open()
+  const slow = await begin('read committed')
+  await dishes.publish(slow, 'priced', 500)
+  await dishes.publishMany(slow, [
+    { type: 'priced', data: 501 },
+    { type: 'priced', data: 502 },
+  ])
+  await dishes.publish(hf, 'priced', 700)
+  await slow.query('commit')
+  expect(await handled()).toEqual([700, 500, 501, 502])
+})
+
 it('causes no conflict between serializable transactions that only publish', async () => {
   const { dishes, begin, handled } = await open()
   const both = [await begin('serializable'), await begin('serializable')]

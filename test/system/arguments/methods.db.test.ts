@@ -133,6 +133,7 @@ const SUBJECTS: readonly Subject[] = [
         must({}, 'an empty object', 'a bare object', 'an array', 'a number', 'a text', 'null'),
         options(),
       ],
+      publishMany: [TX, must([], 'an array')],
       cancel: [TX, must('id')],
       consumer: [must('c'), must({ paid() {} }), options()],
       batchConsumer: [must('c'), FN, options()],
