@@ -21,7 +21,6 @@ export {
   isText,
   show,
 } from './core/validation/arguments.ts'
-export { canonical } from './core/validation/canonical.ts'
 export {
   abortSignal,
   count,

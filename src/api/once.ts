@@ -6,7 +6,6 @@ import { workerCode } from '../core/diagnostics/worker-code.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
-import { canonicalJson } from '../core/validation/json.ts'
 import {
   type EntriesOf,
   FOREVER_MS,
@@ -14,6 +13,7 @@ import {
   resolveOptions,
   storedName,
 } from '../core/validation/option-schemas.ts'
+import { writeSortedJson } from '../core/validation/sorted-json.ts'
 import { isInSupervisedCallback } from '../primitives/callback/run-application-code.ts'
 import { currentCause, setCause } from '../primitives/idempotency/cause.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/expiry.ts'
@@ -242,10 +242,9 @@ export async function runOnce<T>(
 }
 
 function hashOf(input: unknown): string {
-  const text = encodeCompared('input of once', input) ?? 'null'
-  return createHash('sha256')
-    .update(canonicalJson(JSON.parse(text)))
-    .digest('base64url')
+  const hash = createHash('sha256')
+  writeSortedJson(encodeCompared('input of once', input).json, 'name', (chunk) => hash.update(chunk))
+  return hash.digest('base64url')
 }
 
 /**

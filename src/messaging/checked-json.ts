@@ -3,7 +3,7 @@ import { encodeJson } from '../core/validation/json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
 import { withExponents } from './bigint-json.ts'
-import { stripFields } from './strip-fields.ts'
+import { keepsAllFields, stripFields } from './strip-fields.ts'
 
 /**
  * Encodes an event or a replicated record, and checks that a reader with the same schema can read the JSON.
@@ -19,7 +19,10 @@ export function* toCheckedJson(
   // Encode the input, not the schema's output. The reader applies the schema again.
   const json = withExponents(encodeJson(subject, value, maxBytes))
   checkSize(subject, json, maxBytes)
-  const output = yield* wait(checkSchema(subject, schema, JSON.parse(json), value))
+  const checked = checkSchema(subject, schema, JSON.parse(json), value)
+  // The caller may change `value` while an asynchronous schema runs.
+  if (!(checked instanceof Promise) && keepsAllFields(value, checked)) return { json, output: checked }
+  const output = yield* wait(checked)
   const whole = JSON.parse(json)
   const reduced = yield* stripFields(subject, schema, whole, output)
   return { json: reduced === whole ? json : withExponents(JSON.stringify(reduced)), output }

@@ -24,6 +24,28 @@ export function* stripFields(
   return reduction.isComplete ? reduced : yield* neededFields(schema, reduced, output)
 }
 
+/**
+ * True if `stripFields` would certainly remove nothing from the JSON of `given`. This is the usual case, and much cheaper
+ * to find out, because it needs no copy.
+ */
+export function keepsAllFields(given: unknown, output: unknown): boolean {
+  if (typeof given !== 'object' || given === null) return true
+  if ('toJSON' in given) return given.toJSON === Date.prototype.toJSON
+  if (Array.isArray(given))
+    return (
+      Array.isArray(output) &&
+      output.length === given.length &&
+      given.every((item, i) => keepsAllFields(item, output[i]))
+    )
+  if (!isPlain(output)) return false
+  for (const name in given) {
+    const field = (given as Record<string, unknown>)[name]
+    if (field !== undefined && !(Object.hasOwn(output, name) && keepsAllFields(field, output[name])))
+      return false
+  }
+  return true
+}
+
 interface Reduction {
   readonly subject: string
   /** False if the schema has converted an object to something whose fields cannot be compared with it. */

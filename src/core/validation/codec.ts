@@ -19,6 +19,7 @@ import { isError } from '../errors/thrown.ts'
 import { namedKeysOf } from './array-properties.ts'
 import { pathOfMember } from './json.ts'
 import { NESTING_MAX, nestingError } from './nesting.ts'
+import { stringifyIfPlain } from './plain-json.ts'
 
 /**
  * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map
@@ -59,6 +60,13 @@ type StoredList<T extends readonly unknown[]> = T extends { count: infer Count; 
 
 const TAG = '$holdfast'
 
+export interface Encoded {
+  /** Null for `undefined`. */
+  readonly text: string | null
+  /** What the text stands for, so that a hash need not parse it. Use it at once, because it may be the caller's own value. */
+  readonly json: unknown
+}
+
 /**
  * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult`
  * returns.
@@ -66,7 +74,7 @@ const TAG = '$holdfast'
  * getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
-  return encode(subject, value, maxBytes, 'result')
+  return encode(subject, value, maxBytes, 'result').text
 }
 
 /**
@@ -76,7 +84,7 @@ export function encodeResult(subject: string, value: unknown, maxBytes: number):
  * @throws PAYLOAD_INVALID, also for a function, a symbol, an object with `toJSON`, or an object whose data
  * cannot be read
  */
-export function encodeInput(subject: string, value: unknown, maxBytes: number): string | null {
+export function encodeInput(subject: string, value: unknown, maxBytes: number): Encoded {
   return encode(subject, value, maxBytes, 'input')
 }
 
@@ -85,7 +93,7 @@ export function encodeInput(subject: string, value: unknown, maxBytes: number): 
  * must not get the same text.
  * @throws PAYLOAD_INVALID for an object whose data cannot be read, such as a promise or FormData
  */
-export function encodeCompared(subject: string, value: unknown): string | null {
+export function encodeCompared(subject: string, value: unknown): Encoded {
   return encode(subject, value, Number.POSITIVE_INFINITY, 'compared')
 }
 
@@ -94,19 +102,23 @@ export function encodeCompared(subject: string, value: unknown): string | null {
  * written as that JSON, even if it has the key `$holdfast`.
  */
 export function encodeForeign(subject: string, value: unknown): string {
-  return encode(subject, value, Number.POSITIVE_INFINITY, 'foreign') ?? 'null'
+  return encode(subject, value, Number.POSITIVE_INFINITY, 'foreign').text ?? 'null'
 }
 
 type Purpose = 'result' | 'foreign' | 'input' | 'compared'
 
-function encode(subject: string, value: unknown, maxBytes: number, purpose: Purpose): string | null {
-  if (value === undefined) return null
-  if (value instanceof DroppedResult) return JSON.stringify(tagged('dropped', value.problem))
+function encode(subject: string, value: unknown, maxBytes: number, purpose: Purpose): Encoded {
+  if (value === undefined) return { text: null, json: null }
+  if (value instanceof DroppedResult) return encodedOf(tagged('dropped', value.problem))
   const refusal = (message: string, options?: { cause: unknown }, path = '$') =>
     new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path, message }] }, options)
-  let text: string
+  let encoded: Encoded & { readonly text: string }
   try {
-    text = JSON.stringify(toJson(value, maxBytes, purpose))
+    const text = stringifyIfPlain(value, maxBytes)
+    encoded =
+      text === undefined || text.includes(TAG)
+        ? encodedOf(toJson(value, maxBytes, purpose))
+        : { text, json: value }
   } catch (cause) {
     if (cause instanceof Unfit) {
       const error = refusal(cause.message, undefined, cause.path)
@@ -117,10 +129,12 @@ function encode(subject: string, value: unknown, maxBytes: number, purpose: Purp
     if (cause === TOO_DEEP) throw nestingError(subject)
     throw refusal('the value threw an error when it was read', { cause })
   }
-  const bytes = Buffer.byteLength(text)
+  const bytes = Buffer.byteLength(encoded.text)
   if (bytes > maxBytes) throw refusal(`the value has ${bytes} bytes as JSON; the limit is ${maxBytes}`)
-  return text
+  return encoded
 }
+
+const encodedOf = (json: unknown) => ({ text: JSON.stringify(json), json })
 
 const liveRefusals = new WeakSet<object>()
 

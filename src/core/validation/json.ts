@@ -3,6 +3,8 @@ import { describeLive, harmlessFields, isHttpResponse } from '../errors/not-data
 import { isError } from '../errors/thrown.ts'
 import { namedKeysOf } from './array-properties.ts'
 import { NESTING_MAX, TOO_DEEP } from './nesting.ts'
+import { stringifyIfPlain } from './plain-json.ts'
+import { writeSortedJson } from './sorted-json.ts'
 
 /**
  * Encodes a payload as JSON text, and rejects values that JSON would lose or change.
@@ -22,8 +24,7 @@ import { NESTING_MAX, TOO_DEEP } from './nesting.ts'
  */
 export function encodeJson(subject: string, value: unknown, limitBytes: number): string {
   const ancestors = new Set<object>()
-  const plain = check(value, '$')
-  const text = JSON.stringify(plain)
+  const text = stringifyIfPlain(value, limitBytes) ?? JSON.stringify(check(value, '$'))
   const bytes = Buffer.byteLength(text)
   if (bytes > limitBytes) reject('$', `the value has ${bytes} bytes as JSON; the limit is ${limitBytes}`)
   return text
@@ -135,11 +136,9 @@ export function pathOfMember(path: string, name: string | number): string {
  * must be plain JSON data, such as a result of `JSON.parse`.
  */
 export function canonicalJson(value: unknown): string {
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value)
-  if (Array.isArray(value)) return `[${value.map(canonicalJson).join(',')}]`
-  const members = Object.entries(value).filter(([, member]) => member !== undefined)
-  members.sort(([a], [b]) => (a < b ? -1 : 1))
-  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${canonicalJson(member)}`).join(',')}}`
+  const chunks: string[] = []
+  writeSortedJson(value, 'name', (chunk) => chunks.push(chunk))
+  return chunks.join('')
 }
 
 export function parseJsonOr(text: string, fallback: unknown): unknown {

@@ -1,9 +1,9 @@
 import * as crypto from 'node:crypto'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isSchema } from '../../core/validation/arguments.ts'
-import { canonical } from '../../core/validation/canonical.ts'
 import { encodeInput, encodeResult } from '../../core/validation/codec.ts'
 import { valueThat } from '../../core/validation/option-schemas.ts'
+import { writeSortedJson } from '../../core/validation/sorted-json.ts'
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 
 export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
@@ -23,7 +23,16 @@ const MAX_RESULT_BYTES = 16 * 1_048_576
  * @throws PAYLOAD_INVALID if the value is too large or cannot be stored. The error says that nothing was written.
  */
 export function encodeWorkValue(subject: string, value: unknown): string | null {
-  return encodeInput(subject, value, MAX_INPUT_BYTES)
+  return encodeInput(subject, value, MAX_INPUT_BYTES).text
+}
+
+/** Like `encodeWorkValue` followed by `hashValue`, which would have to parse the text. */
+export function encodeHashedValue(
+  subject: string,
+  value: unknown,
+): { text: string | null; hash: string | null } {
+  const { text, json } = encodeInput(subject, value, MAX_INPUT_BYTES)
+  return { text, hash: text === null ? null : hashJson(json) }
 }
 
 /** Encodes the result of a step or an item. @throws PAYLOAD_INVALID if it is too large or cannot be read */
@@ -34,9 +43,16 @@ export function encodeWorkResult(subject: string, value: unknown): string | null
 /** Hashes a JSON text. Ignores the order of object keys, because a database may reorder them. */
 export function hashValue(text: string | null): string | null {
   if (text === null) return null
-  const ordered = text.includes('{') ? canonical(JSON.parse(text)) : text
-  return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
+  return text.includes('{') ? hashJson(JSON.parse(text)) : digestOf(crypto.createHash('sha1').update(text))
 }
+
+function hashJson(json: unknown): string {
+  const hash = crypto.createHash('sha1')
+  writeSortedJson(json, 'label', (chunk) => hash.update(chunk))
+  return digestOf(hash)
+}
+
+const digestOf = (hash: crypto.Hash) => hash.digest('base64url').slice(0, 16)
 
 /** Compares two JSON texts, and ignores the order of object keys. */
 export function isSameValue(a: string | null, b: string | null): boolean {

@@ -2,9 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { captureContext } from '../../core/context/carrier.ts'
 import { activeTrace, encodeTrace, type TraceHeaders } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { invalidAtIndex } from '../../core/validation/at-index.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { subjectOf } from '../../core/validation/subject.ts'
 import { currentCause } from '../../primitives/idempotency/cause.ts'
@@ -29,7 +30,7 @@ import {
   WORK_RETENTION_MS,
   type WorkRow,
 } from '../rows/rows.ts'
-import { encodeWorkResult, encodeWorkValue, hashValue } from '../rows/value.ts'
+import { encodeHashedValue, encodeWorkResult, hashValue } from '../rows/value.ts'
 import { wakeRunner } from '../rows/wake-runners.ts'
 import { insertCaused } from './caused-starts.ts'
 import { hasOutput } from './input-schema.ts'
@@ -62,6 +63,7 @@ export function newItem(
     readonly keyLimits?: StoredKeyLimits | undefined
     readonly context: string | null
     readonly isNamed?: boolean
+    readonly inputHash?: string | null
   },
 ): NewItem {
   const { parent, priority = 0, delayMs = 0, key } = about
@@ -81,7 +83,7 @@ export function newItem(
     parentId: parent?.id ?? null,
     parentIncarnation: parent?.incarnation ?? null,
     isLimited: definition.isLimited,
-    inputHash: hashValue(input),
+    inputHash: about.inputHash ?? hashValue(input),
     input,
     inputCheck: INPUT_CHECK.impossible,
     retryId: parent?.retryId ? incarnationOfChild(parent.retryId, id) : null,
@@ -132,11 +134,12 @@ export function prepareStart(
   const context =
     parent === undefined && hasContext ? captureContext(store.context) : (parent?.context ?? null)
   function make(input: unknown): NewItem {
-    const text = encodeWorkValue(subject, input)
+    const { text, hash } = encodeHashedValue(subject, input)
     const group = key?.(input as never)
     checkArguments(call, group === undefined || group === '' || isName('the result of key', group, 400))
     const row = newItem(definition, id ?? randomUUID(), text, {
       ...options,
+      inputHash: hash,
       key: group,
       subject: subjectOf(call, definition.options.subject, input),
       keyLimits: definition.isLimited ? keyLimitsOf(call, definition.options, input) : undefined,
@@ -202,18 +205,13 @@ export function* prepareMany(
       const { input, ...options } = item
       rows.push(yield* wait(prepareStart(store, definition, input, resolveStart(call, options))))
     } catch (error) {
-      throw atIndex(error, call, index)
+      throw invalidAtIndex(error, index) ?? thrownAtIndex(error, call, index)
     }
   }
   return rows
 }
 
-function atIndex(error: unknown, call: string, index: number): Error {
-  const { cause } = Object(error)
-  if (isHoldfastError(error, 'PAYLOAD_INVALID') || isHoldfastError(error, 'CONFIG_INVALID')) {
-    const details = { ...error.details, subject: `${error.details.subject} at index ${index}` }
-    return new HoldfastError(error.code, details as never, cause === undefined ? {} : { cause })
-  }
+function thrownAtIndex(error: unknown, call: string, index: number): Error {
   const problems = [`a function of the definition has thrown: ${errorText(error)}`]
   return new HoldfastError(
     'CONFIG_INVALID',

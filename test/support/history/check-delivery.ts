@@ -1,5 +1,5 @@
-import { canonical } from 'holdfast/internal'
 import { AnomalyExamples } from './anomaly-examples.ts'
+import { canonical } from './canonical.ts'
 import { malformedEvent, placeOfEvent } from './errors.ts'
 import type { HistoryEvent } from './event.ts'
 import { formatHistoryValue } from './format-value.ts'

@@ -1,4 +1,4 @@
-import { canonical } from 'holdfast/internal'
+import { canonical } from './canonical.ts'
 
 /** Matches strings that are empty, start or end with whitespace, or look like a number or a literal. */
 const NEEDS_QUOTES = /^$|^\s|\s$|^-?\d+(\.\d+)?([eE][+-]?\d+)?$|^(true|false|null|nil)$/
