@@ -72,6 +72,11 @@ end $holdfast$`,
   on @schema@."holdfast_work_schedule" (work_key)
   where work_key is not null`,
 
+  /** It then finds the children of the person's sagas. */
+  `create index concurrently if not exists "holdfast_work_parent"
+  on @schema@."holdfast_work" (parent_id)
+  where parent_id > ''`,
+
   /** 1 if the saga was started with the option `compensate`. It then needs a runner to end. */
   `alter table @schema@."holdfast_work" add column if not exists has_compensation smallint`,
 

@@ -16,6 +16,9 @@ export default [
   `create index if not exists "holdfast_work_schedule_key" on "holdfast_work_schedule" (work_key)
   where work_key is not null`,
 
+  `create index if not exists "holdfast_work_parent" on "holdfast_work" (parent_id)
+  where parent_id > ''`,
+
   `alter table "holdfast_work" add column has_compensation integer`,
 
   `alter table "holdfast_work" add column progress text`,

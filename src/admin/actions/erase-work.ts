@@ -83,10 +83,12 @@ async function describeKeyless(tx: Transaction): Promise<string[]> {
   const requested = await tx.query<{ name: string }>(
     sql`select distinct name from ${table('work_request')} order by name`,
   )
+  // A rejected start never completes, so the index of states skips most rows.
   const refused = await tx.query<{ name: string }>(sql`
     select distinct name
     from ${table('work')}
-    where input like ${`${REFUSED_START_PREFIX}%`}
+    where (state < 'completed' or state > 'completed')
+      and input like ${`${REFUSED_START_PREFIX}%`}
     order by name`)
   return [
     ...requested.map(
@@ -160,17 +162,22 @@ async function describeUnreached(
 async function findFamily(tx: Transaction, filter: EraseFilter): Promise<Map<string, Found>> {
   const { workId: id, workKey: key, subject } = filter
   const family = new Map<string, Found>()
+  // Each search repeats the condition of its partial index.
+  const childrenOf = (ids: readonly string[]) =>
+    readWork(tx, sql`${among(tx, 'parent_id', ids)} and parent_id > ''`)
+  const withKey = (column: Sql, value: string) =>
+    readWork(tx, sql`${column} = ${value} and ${column} > '' and ${isOfKinds(tx, 'name', filter)}`)
   let found = [
-    ...(id === undefined ? [] : await readWork(tx, sql`${id} in (id, parent_id)`)),
+    ...(id === undefined ? [] : [...(await readWork(tx, sql`id = ${id}`)), ...(await childrenOf([id]))]),
     ...(key === undefined
       ? []
-      : await readWork(tx, sql`${key} in (work_key, dedup_key) and ${isOfKinds(tx, 'name', filter)}`)),
+      : [...(await withKey(sql`work_key`, key)), ...(await withKey(sql`dedup_key`, key))]),
     ...(subject === undefined ? [] : await readWork(tx, sql`subject = ${subject}`)),
   ]
   while (found.length > 0) {
     for (const item of found) family.set(item.id, item)
     const ids = found.map((item) => item.id)
-    found = (await readWork(tx, among(tx, 'parent_id', ids))).filter((item) => !family.has(item.id))
+    found = (await childrenOf(ids)).filter((item) => !family.has(item.id))
   }
   return family
 }
