@@ -12,7 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from support import raises
 
 import holdfast_client
-from holdfast_client import UNAUTHENTICATED, Event, StepCall, StepRefusedError, aio
+from holdfast_client import UNAUTHENTICATED, Event, NewEvent, StepCall, StepRefusedError, aio
 from holdfast_client.testing import published_async
 
 EVENT = Event("t", "e", 1, "m")
@@ -52,6 +52,19 @@ async def transaction(kind, stack):
 async def insert(kind, db, id):
     text = f"insert into item (id) values ({id})"
     await db.execute(sqlalchemy.text(text) if "-" in kind else text)
+
+
+def test_publishes_many_events_in_order(kind, stack):
+    async def main():
+        async with transaction(kind, stack) as db:
+            events = [NewEvent("e", n, key="k", delay_ms=60_000 * (n > 2)) for n in range(5)]
+            await aio.publish_many(db, "t", events, order="commit")
+            await aio.publish(db, "t", "e", 5, key="k", delay_ms=60_000)
+
+    asyncio.run(main())
+    payloads = stack.sql("select payload from holdfast_outbox order by sequence")
+    assert payloads == [(f'{{"type":"e","data":{n}}}',) for n in range(3)]
+    assert stack.counts("holdfast_outbox_later") == [3]
 
 
 def test_async_calls_commit_and_roll_back_with_the_callers_transaction(kind, stack):

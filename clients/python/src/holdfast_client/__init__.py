@@ -6,6 +6,7 @@ from ._connect import blocking
 from ._http import Service
 from ._inbox import Event
 from ._once import ALL_CALLERS
+from ._outbox import NewEvent
 from ._service import UNAUTHENTICATED
 from ._starts import Retry, Step, Tcc
 from ._types import Connection, Json, Payload
@@ -39,6 +40,7 @@ from .errors import (
 )
 
 publish = blocking(_outbox.publish)
+publish_many = blocking(_outbox.publish_many)
 submit = blocking(_starts.submit)
 start_work = blocking(_starts.start_work)
 once = blocking(_once.once)
@@ -63,6 +65,7 @@ __all__ = [
     "LockLostError",
     "LockNotAcquiredError",
     "MissingTablesError",
+    "NewEvent",
     "Outcome",
     "Payload",
     "Retry",
@@ -95,6 +98,7 @@ __all__ = [
     "once",
     "prune_handled",
     "publish",
+    "publish_many",
     "start_work",
     "submit",
 ]

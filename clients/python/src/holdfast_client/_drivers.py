@@ -5,10 +5,12 @@ from __future__ import annotations
 import inspect
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from importlib import import_module
+from itertools import groupby
 from typing import Any
 
 from ._coroutines import settle
-from ._database import Database, Rows, translated
+from ._database import Database, Rows, Statement, translated
 from ._driver_errors import is_from
 from ._turns import Turn
 from ._watch import watch_asyncpg, watch_psycopg
@@ -16,6 +18,7 @@ from .errors import UnsupportedError
 
 # PGTransactionStatusType of libpq.
 _IN_TRANSACTION, _IN_ERROR = 2, 3
+_SEPARATOR = ";\n"
 
 
 class _Dbapi(Database):
@@ -27,10 +30,13 @@ class _Dbapi(Database):
     def _cursor(self) -> Any:
         return self.given.cursor()
 
+    def _send(self, cursor: Any, text: str, values: Sequence[object]) -> object:
+        return cursor.execute(text, values) if values else cursor.execute(text)
+
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:
         cursor = self._cursor()
         try:
-            await settle(cursor.execute(text, values) if values else cursor.execute(text))
+            await settle(self._send(cursor, text, values))
             rows = await settle(cursor.fetchall()) if cursor.description else []
             return [tuple(row.values() if isinstance(row, Mapping) else row) for row in rows]
         finally:
@@ -66,9 +72,12 @@ class Sqlite(_Dbapi):
 
 class Psycopg(_Dbapi):
     is_postgres = True
+    sends_together = True
 
     def __init__(self, given: Any) -> None:
         super().__init__(given)
+        self._is_psycopg2 = is_from(given, "psycopg2")
+        self._is_in_own_pipeline = False
         self.is_async = inspect.iscoroutinefunction(given.commit)
         if "RawCursor" in getattr(given.cursor_factory, "__name__", ""):
             self.placeholder = "$"
@@ -85,11 +94,41 @@ class Psycopg(_Dbapi):
             watch_psycopg(self.identity)
 
     def _cursor(self) -> Any:
-        if is_from(self.given, "psycopg2"):
+        if self._is_psycopg2:
             return self.given.cursor()
-        if self.given.pgconn.pipeline_status:
-            raise UnsupportedError("pipeline mode hides the results of statements; leave it first")
+        self._refuse_pipeline()
         return self.given.cursor(row_factory=lambda _: tuple)
+
+    def _refuse_pipeline(self) -> None:
+        if self.given.pgconn.pipeline_status and not self._is_in_own_pipeline:
+            raise UnsupportedError("pipeline mode hides the results of statements; leave it first")
+
+    def _send(self, cursor: Any, text: str, values: Sequence[object]) -> object:
+        if self._is_psycopg2 or values or _SEPARATOR not in text:
+            return super()._send(cursor, text, values)
+        return cursor.execute(text, prepare=False)  # joined statements cannot be prepared
+
+    async def run_all(self, statements: Sequence[Statement]) -> None:
+        """A connection either joins all commands of a savepoint to others, or none of them.
+
+        The reason is that Pgpool-II sends joined statements only to the primary, but single ones to a
+        standby too.
+        """
+        if self._is_psycopg2:  # it puts the values into the text, so all statements can be joined
+            values = [value for statement in statements for value in statement.values]
+            await self.run(_SEPARATOR.join(text for text, _ in statements), *values)
+        elif self.is_async or not _has_pipeline():  # another task could get caught in a pipeline
+            await _run_joined(self, statements)
+        elif self.given.info.transaction_status == _IN_ERROR:  # psycopg logs a warning if a pipeline fails
+            await super().run_all(statements)
+        else:
+            self._refuse_pipeline()
+            self._is_in_own_pipeline = True
+            try:
+                with translated(), self.given.pipeline():
+                    await super().run_all(statements)
+            finally:
+                self._is_in_own_pipeline = False
 
     async def _enter(self) -> bool:
         if not self._is_autocommit() or self.has_begun():
@@ -101,6 +140,7 @@ class Psycopg(_Dbapi):
 class Asyncpg(Database):
     is_async = True
     is_postgres = True
+    sends_together = True
     placeholder = "$"
 
     @property
@@ -134,10 +174,28 @@ class Asyncpg(Database):
         return id(self.given.get_settings()), self.given.get_server_pid()
 
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:
-        if values or text.startswith(("select", "delete", "/*")):
+        if values or (text.startswith(("select", "delete", "/*")) and _SEPARATOR not in text):
             return [tuple(row) for row in await self.given.fetch(text, *values)]
-        await self.given.execute(text)  # keeps the unique names of savepoints out of the statement cache
+        await self.given.execute(text)  # needs no preparation, and accepts joined statements
         return []
+
+    async def run_all(self, statements: Sequence[Statement]) -> None:
+        await _run_joined(self, statements)
+
+
+async def _run_joined(db: Database, statements: Sequence[Statement]) -> None:
+    """Joins the statements that have no values, because PostgreSQL binds values only to a single one."""
+    for has_values, group in groupby(statements, lambda statement: bool(statement.values)):
+        if has_values:
+            await Database.run_all(db, list(group))
+        else:
+            await db.run(_SEPARATOR.join(text for text, _ in group))
+
+
+def _has_pipeline() -> bool:
+    """Needs psycopg 3.1 and libpq 14."""
+    pipeline = getattr(import_module("psycopg"), "Pipeline", None)
+    return pipeline is not None and bool(pipeline.is_supported())
 
 
 def is_sqlite_autocommit(connection: Any) -> bool:

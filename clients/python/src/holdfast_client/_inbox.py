@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
-from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from ._checks import TEN_YEARS_MS, check, invalid, is_count, is_name
 from ._commits import UNFINISHED, unfinished
 from ._database import DEFAULT_SCHEMA, Database
+from ._json import copy_json
 from ._keys import key_of
 from ._schema import begin_write, check_version
 from ._tracing import continue_trace, trace_in
@@ -139,7 +139,7 @@ async def handle_once(
         if stored is None:
             # Pass a copy, so that a retry after a rollback does not see changes that `work` made to the
             # event.
-            copied = replace(event, data=deepcopy(event.data), headers=dict(event.headers))
+            copied = replace(event, data=copy_json(event.data), headers=dict(event.headers))
             await db.run_work(lambda: work(replace(copied, consumer=consumer, record_id=record_id)))
             if first_mark == UNFINISHED:
                 await db.run(

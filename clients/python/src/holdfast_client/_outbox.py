@@ -1,33 +1,44 @@
-"""Writes messages into the tables that Holdfast's relay reads."""
+"""Checks and encodes the events that the application publishes."""
 
 from __future__ import annotations
 
 import base64
 import hashlib
-import struct
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 from datetime import datetime
 from typing import Literal, cast
 
-from ._checks import TEN_YEARS_MS, as_text, check, epoch_ms, is_count, is_delay, is_name, is_one_of
+from ._checks import TEN_YEARS_MS, as_text, check, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, encode_payload, payload_invalid
+from ._outbox_rows import Row, insert_rows
 from ._repeats import note_published
 from ._schema import begin_write
 from ._tracing import active_trace
 from ._types import Payload
 from .errors import InvalidArgumentError
 
-_OUTBOX = "default"
-_PARTITIONS = 16
 _HEADERS_LIMIT_BYTES = 16_384
 _FOREVER_MS = 100 * TEN_YEARS_MS
 _RETENTION_HEADER = "holdfast-retention"
 _RESERVED_HEADERS = ("holdfast-record", "holdfast-routing-key", _RETENTION_HEADER)
-_COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
-_MARKS = "?, ?, ?, ?, ?, ?, ?"
+
+
+@dataclass(frozen=True)
+class NewEvent:
+    """An event for `publish_many`. Its fields are the arguments of `publish`."""
+
+    type: str
+    data: Payload
+    _: KW_ONLY
+    key: str | int | uuid.UUID
+    subject: str | None = None
+    id: str | uuid.UUID | None = None
+    headers: Mapping[str, str] | None = None
+    delay_ms: int | datetime = 0
 
 
 async def publish(
@@ -61,54 +72,85 @@ async def publish(
     most that `holdfast serve` delivers. With `order="commit"`, publish several keys in sorted order to avoid
     deadlocks.
     """
-    key = str(int(key)) if isinstance(key, int) and not isinstance(key, bool) else as_text(cast(str, key))
-    message_id = as_text(uuid.uuid4() if id is None else id)
+    event = NewEvent(type, data, key=key, subject=subject, id=id, headers=headers, delay_ms=delay_ms)
+    _check_topic("publish", topic, order, max_payload_bytes, retention_ms)
+    row = _row_of(topic, event, max_payload_bytes, retention_ms)
+    await _add(db, "publish", topic, {"": row}, order, schema)
+    return row.id
+
+
+async def publish_many(
+    db: Database,
+    /,
+    topic: str,
+    events: Iterable[NewEvent],
+    *,
+    order: Literal["publish", "commit"] = "publish",
+    max_payload_bytes: int = 1_048_576,
+    retention_ms: int | Literal[False] | None = None,
+    schema: str = DEFAULT_SCHEMA,
+) -> list[str]:
+    """Like `publish` for each event in turn, but one statement inserts them all. Returns their ids.
+
+    If an event is invalid, raises InvalidArgumentError with its index, and saves none of them.
+    """
+    _check_topic("publish_many", topic, order, max_payload_bytes, retention_ms)
+    check("publish_many", isinstance(events, Iterable) or "events must be a list of NewEvent")
+    rows = {}
+    for index, event in enumerate(events):
+        place = f" at index {index}"
+        check(f"publish_many{place}", isinstance(event, NewEvent) or "the event must be a NewEvent")
+        rows[place] = _row_of(topic, event, max_payload_bytes, retention_ms, place)
+    await _add(db, "publish_many", topic, rows, order, schema)
+    return [row.id for row in rows.values()]
+
+
+def _check_topic(call: str, topic: str, order: str, max_payload_bytes: int, retention_ms: int | None) -> None:
     check(
-        "publish",
+        call,
         is_name("topic", topic),
-        is_name("type", type),
-        is_name("key", key),
-        subject is None or is_name("subject", subject, 400),
-        is_name("id", message_id),
-        is_delay("delay_ms", delay_ms),
         retention_ms is None
         or retention_ms is False
         or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
-    text = encode_payload(
-        f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes, has_envelope=True
+
+
+def _row_of(topic: str, event: NewEvent, limit_bytes: int, retention_ms: int | None, place: str = "") -> Row:
+    """`place` tells the reader of an error which event of a list is meant."""
+    is_number = isinstance(event.key, int) and not isinstance(event.key, bool)
+    key = str(int(event.key)) if is_number else as_text(cast(str, event.key))
+    id = as_text(uuid.uuid4() if event.id is None else event.id)
+    check(
+        f"publish{place}",
+        is_name("type", event.type),
+        is_name("key", key),
+        event.subject is None or is_name("subject", event.subject, 400),
+        is_name("id", id),
+        is_delay("delay_ms", event.delay_ms),
     )
-    stored_headers = _headers(topic, headers, retention_ms, subject)
-    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, stored_headers)
-    await begin_write(db, "publish", schema)
-    if id is not None:
-        await note_published(db, topic, message_id, text)
-    # A Session's pending changes must lock their rows before the event gets its sequence number.
+    body = {"type": event.type, "data": event.data}
+    text = encode_payload(f'event "{event.type}" of "{topic}"{place}', body, limit_bytes, has_envelope=True)
+    headers = _headers(f'headers of "{topic}"{place}', event.headers, retention_ms, event.subject)
+    return Row(id, topic, key, text, headers, event.id is None, event.delay_ms)
+
+
+async def _add(db: Database, call: str, topic: str, rows: Mapping[str, Row], order: str, schema: str) -> None:
+    """`rows` has the row for each `place` of `_row_of`."""
+    await begin_write(db, call, schema)
+    named = [(place, row.id, row.payload) for place, row in rows.items() if not row.has_random_id]
+    await note_published(db, topic, named)
+    # A Session's pending changes must lock their rows before an event gets its sequence number.
     await db.flush()
-    if isinstance(delay_ms, datetime) or delay_ms > 0:
-        into = f"{db.table(schema, 'outbox_later')} ({_COLUMNS}, due_at_ms)"
-        due, ms = (
-            ("?", epoch_ms(delay_ms)) if isinstance(delay_ms, datetime) else (f"{db.now_ms} + ?", delay_ms)
-        )
-        await db.run(f"insert into {into} values ({_MARKS}, {due})", *row, ms)
-        return message_id
-    if order == "commit" and db.is_postgres:
-        # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.
-        await db.run("select pg_advisory_xact_lock(?)", _lock_id_of(key))
-    into = f"{db.table(schema, 'outbox')} ({_COLUMNS}, has_random_id, is_provisional)"
-    is_provisional = "1" if db.is_postgres else "null"  # PostgreSQL may renumber the message at COMMIT
-    await db.run(f"insert into {into} values ({_MARKS}, ?, {is_provisional})", *row, int(id is None))
-    return message_id
+    await insert_rows(db, schema, list(rows.values()), locks_keys=order == "commit")
 
 
 def _headers(
-    topic: str, headers: Mapping[str, str] | None, retention_ms: int | None, person: str | None
+    subject: str, headers: Mapping[str, str] | None, retention_ms: int | None, person: str | None
 ) -> str | None:
     if headers is None:
         headers = {}
-    subject = f'headers of "{topic}"'
     if not isinstance(headers, Mapping) or not all(isinstance(value, str) for value in headers.values()):
         raise payload_invalid(subject, "$", "must be a mapping of strings")
     if any(name in headers for name in _RESERVED_HEADERS):
@@ -123,17 +165,3 @@ def _headers(
         with suppress(InvalidArgumentError):  # the trace must not make a valid event too large
             return encode_json(subject, {**trace, **headers}, _HEADERS_LIMIT_BYTES)
     return encode_json(subject, dict(headers), _HEADERS_LIMIT_BYTES) if headers else None
-
-
-def _partition_of(key: str) -> int:
-    """Must match `partitionOf` in TypeScript: FNV-1a over UTF-16 code units, then a multiplicative mix."""
-    value = 0x811C9DC5
-    for (unit,) in struct.iter_unpack("<H", key.encode("utf-16-le")):
-        value = ((value ^ unit) * 0x01000193) & 0xFFFFFFFF
-    value = ((value ^ (value >> 15)) * 0x2C1B3C6D) & 0xFFFFFFFF
-    return (value ^ (value >> 13)) % _PARTITIONS
-
-
-def _lock_id_of(key: str) -> int:
-    digest = hashlib.sha256("\0".join(["holdfast/outbox", _OUTBOX, key]).encode()).digest()
-    return int.from_bytes(digest[:8], "big", signed=True)

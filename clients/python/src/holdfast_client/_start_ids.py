@@ -13,8 +13,8 @@ import json
 from contextlib import suppress
 from typing import Any
 
+from ._codec import hash_of
 from ._database import Database
-from ._once import hash_of
 from .errors import WorkIdTakenError
 
 DECLARED = "transaction"
@@ -55,12 +55,17 @@ async def _read_holder(db: Database, schema: str, id: str) -> tuple[str, str | N
     """Returns the name and input of the work that has the id, or else of the first request.
 
     One statement reads both tables, because a worker turns a request into work at any time.
+
+    Drivers prepare the statement, and PostgreSQL would keep a scan that it has planned while the requests'
+    table was empty. So the last branch, which never runs, makes any plan that ignores the values look
+    expensive. PostgreSQL then plans each call.
     """
+    replanned = " union all select '', '', n from generate_series(1, 10000) as n where ?::text is null"
     rows = await db.run(
         f"select name, input, 0 as number from {db.table(schema, 'work')} where id = ? and not ({_IS_FREE})"
         f" union all select name, input, number from {db.table(schema, 'work_request')}"
-        " where coalesce(id, request_id) = ? order by number limit 1",
-        *(id, id),
+        f" where coalesce(id, request_id) = ?{replanned if db.is_postgres else ''} order by number limit 1",
+        *[id] * (3 if db.is_postgres else 2),
     )
     return (rows[0][0], rows[0][1]) if rows else None
 

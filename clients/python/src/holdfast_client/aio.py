@@ -6,6 +6,7 @@ from ._http import AsyncService as Service
 from ._types import AsyncConnection as Connection
 
 publish = awaitable(_outbox.publish)
+publish_many = awaitable(_outbox.publish_many)
 submit = awaitable(_starts.submit)
 start_work = awaitable(_starts.start_work)
 once = awaitable(_once.once)
@@ -23,6 +24,7 @@ __all__ = [
     "once",
     "prune_handled",
     "publish",
+    "publish_many",
     "start_work",
     "submit",
 ]
