@@ -14,6 +14,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   saga: () => import('./saga/bench.ts'),
   jobs: () => import('./jobs/bench.ts'),
   distance: () => import('./distance/bench.ts'),
+  paths: () => import('./paths/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   overload: () => import('./overload/bench.ts'),
   shards: () => import('./shards/bench.ts'),
