@@ -50,7 +50,7 @@ const Publish = v.object({
 } satisfies EntriesOf<PublishOptions>)
 
 interface GivenEvent extends PublishOptions {
-  readonly type: string
+  readonly type: PropertyKey
   readonly data: unknown
 }
 
@@ -75,7 +75,7 @@ export function publishingMethods(store: Store, outbox: Outbox, topic: string, f
       for (const event of events) {
         checkArguments(many.subject, isObject('the event', event))
         const { type, data, ...options } = event
-        prepared.push(yield* prepare(tx, type, data, options))
+        prepared.push(yield* prepare(tx, type as string, data, options))
       }
     } catch (error) {
       for (const { forget } of prepared) forget?.()

@@ -128,8 +128,8 @@ export type EventToEncode<E extends EventSchemas> = {
 
 /** An item of `publishMany`: the arguments of `publish` in one object. */
 export type EventToPublish<E extends EventSchemas> = {
-  [Type in keyof E & string]: { readonly type: Type; readonly data: SchemaInput<E[Type]> } & PublishOptions
-}[keyof E & string]
+  [Type in keyof E]: { readonly type: Type; readonly data: SchemaInput<E[Type]> } & PublishOptions
+}[keyof E]
 
 export interface EventInfo {
   readonly id: string

@@ -54,16 +54,18 @@ describe.each([
       'a',
     ],
   ])('takes linear time if the schema %s', async ([, schema, prefix]) => {
-    /** Measures the comparisons of list items, by counting their calls of `Object.entries`. */
+    /** Measures the comparisons of list items, by counting their calls of `Object.entries` and `Object.keys`. */
     async function countVisits(length: number): Promise<number> {
-      const entries = vi.spyOn(Object, 'entries')
+      const spies = [vi.spyOn(Object, 'entries'), vi.spyOn(Object, 'keys')]
       try {
         const result = await through(schema, { lines: linesOf(length, 'a'), gifts: linesOf(3, 'G') })
-        const visits = entries.mock.calls.filter(([value]) => 'sku' in Object(value)).length
+        const visits = spies
+          .flatMap(({ mock }) => mock.calls)
+          .filter(([value]) => 'sku' in Object(value)).length
         expect(result).toMatchObject({ lines: linesOf(length, prefix) })
         return visits
       } finally {
-        entries.mockRestore()
+        for (const spy of spies) spy.mockRestore()
       }
     }
     const ofShortList = await countVisits(20)

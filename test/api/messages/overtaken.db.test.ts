@@ -35,7 +35,7 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       await orders.publish(hf, 'cancelled', { id: 'a', n: 1 })
       await orders.publish(hf, 'cancelled', { id: 'b', n: 1 })
 
-      const oldWorker = old.worker([define(oldOrders as typeof orders)])
+      const oldWorker = old.worker([define(oldOrders as unknown as typeof orders)])
       await oldWorker.start()
       const isParked = async () =>
         (await runCommand(['messages', 'list', '--store', url])).out.includes('$.n')

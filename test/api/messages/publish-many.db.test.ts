@@ -20,6 +20,21 @@ async function open(kind: StoreKind, order?: 'commit') {
   return { hf, dishes, worker, seen, handled }
 }
 
+it('matches the data of each event with its type at compile time', async () => {
+  const { hf } = await open('sqlite')
+  const menu = hf.topic('menu', { events: { priced: z.number(), named: z.string() }, key: () => 'soup' })
+  await menu.publishMany(hf, [
+    { type: 'priced', data: 1 },
+    { type: 'named', data: 'soup' },
+  ])
+  const mismatched = menu.publishMany(hf, [
+    { type: 'priced', data: 1 },
+    // @ts-expect-error the data belongs to the other type
+    { type: 'named', data: 2 },
+  ])
+  await expect(mismatched).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
+})
+
 describe.each(storeKinds)('publishMany on %s', (kind) => {
   it.each([undefined, 'commit'] as const)(
     'keeps its place among single events (order: %s)',

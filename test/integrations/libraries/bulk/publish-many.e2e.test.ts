@@ -2,7 +2,7 @@ import { Socket } from 'node:net'
 import { describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
 import type { Foreign } from '#support/foreign'
-import { connect, createTables, freshPlace, hasServer, type Setup, setups } from './setups.ts'
+import { connect, createTables, freshPlace, hasServer, type Setup, setups } from '../setups.ts'
 
 const range = (from: number, length: number) => Array.from({ length }, (_, n) => from + n)
 
