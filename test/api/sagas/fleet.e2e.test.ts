@@ -235,10 +235,10 @@ it.each(['another process', 'a worker', 'a worker, one by one'])(
   },
 )
 
-/** The polls of the runner, of the queue, and of the drain for due work and for pauses. */
-const POLL = /\bwith fleet |queue_step|\bselect 1 as found\s|\bselect name from \S+ where scope = \$1$/
+/** The polls of the runner, of the queue, and of the drain for due work. */
+const POLL = /\bwith fleet |queue_step|'0' end\)* as found$/
 
-/** Counts equal polls once, because a drain repeats them every 10 ms. Polls for different kinds are not equal. */
+/** Counts equal polls once, because their number depends on the machine's speed. Polls for different kinds are not equal. */
 function countStatements(calls: readonly (readonly unknown[])[]): number {
   const identities = calls.map(([statement], i) => {
     const { text = '', values } = statement as Partial<pg.QueryConfig>
