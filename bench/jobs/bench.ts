@@ -106,8 +106,8 @@ function targetsOf(samples: readonly Sample[]): BenchTarget[] {
     return [`write: commits of ${system}`, median(own.map(({ value }) => value))] as const
   }
   return [
-    atLeast(...against(NEARBY, 'holdfast', PEER), 1.1),
-    atLeast(...against(FAR, 'holdfast', PEER), 2.2),
+    atLeast(...against(NEARBY, 'holdfast', 'graphile-worker (marker)'), 1.1),
+    atLeast(...against(FAR, 'holdfast', 'graphile-worker (marker)'), 2.2),
     atLeast(...against(NEARBY, PLAIN, PEER), 1.5),
     atLeast(...against(FAR, PLAIN, PEER), 3),
     atMost(...against('write: cpu', PLAIN, PEER), 1.05),

@@ -11,13 +11,13 @@ export interface TimelineEvent {
   /** The stored time of the event, or `REPLAYED` or `CAUGHT_UP`. */
   readonly atMs: number
   /** Orders events with the same time. Default 0. */
-  readonly rank?: number
+  readonly rank?: number | undefined
   /**
    * True if the event is a timer, such as the end of a sleep. Before it fires, the timeline reads the store,
    * which may have a signal that was sent earlier.
    */
-  readonly isTimer?: boolean
-  readonly signal?: AbortSignal
+  readonly isTimer?: boolean | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
 export interface QueuedEvent extends TimelineEvent {
@@ -26,9 +26,14 @@ export interface QueuedEvent extends TimelineEvent {
   readonly release: () => void
 }
 
+/** Most events leave the queue at once, and looking at a few signals is cheaper than listening to them. */
+const UNWATCHED_MAX = 8
+
 export class EventQueue {
   /** Each queued event, with the function that stops watching its signal. */
   readonly #queued = new Map<QueuedEvent, (() => void) | undefined>()
+  /** The events whose signals have no listener yet. */
+  readonly #unwatched = new Set<QueuedEvent>()
   readonly #aborted = new Set<QueuedEvent>()
   readonly #replayed = new Set<QueuedEvent>()
   readonly #caughtUp = new Set<QueuedEvent>()
@@ -46,12 +51,10 @@ export class EventQueue {
     return this.#timed[0]
   }
 
-  add(given: TimelineEvent, release: () => void): void {
-    const event = { ...given, release, number: this.#added++ }
-    const { atMs, signal } = event
-    const noteAbort = () => void this.#aborted.add(event)
-    this.#queued.set(event, signal && whenAborted(signal, noteAbort))
-    if (signal?.aborted) noteAbort()
+  add({ atMs, rank, isTimer, signal }: TimelineEvent, release: () => void): void {
+    const event = { atMs, rank, isTimer, signal, release, number: this.#added++ }
+    this.#queued.set(event, undefined)
+    if (signal !== undefined) this.#unwatched.add(event)
     if (atMs === REPLAYED) this.#replayed.add(event)
     else if (atMs === CAUGHT_UP) this.#caughtUp.add(event)
     else this.#pushTimed(event)
@@ -60,15 +63,28 @@ export class EventQueue {
   take(event: QueuedEvent): void {
     this.#queued.get(event)?.()
     this.#queued.delete(event)
-    for (const group of [this.#aborted, this.#replayed, this.#caughtUp]) group.delete(event)
+    for (const group of [this.#unwatched, this.#aborted, this.#replayed, this.#caughtUp]) group.delete(event)
   }
 
   /** Takes the events whose signal has aborted, or those that wait for this point of the timeline. */
   takeAll(kind: 'aborted' | 'replayed' | 'caught-up'): QueuedEvent[] {
+    if (kind === 'aborted') this.#findAborted()
     const group = kind === 'aborted' ? this.#aborted : kind === 'replayed' ? this.#replayed : this.#caughtUp
+    if (group.size === 0) return []
     const events = [...group].sort((a, b) => a.number - b.number)
     for (const event of events) this.take(event)
     return events
+  }
+
+  #findAborted(): void {
+    for (const event of this.#unwatched) if (event.signal?.aborted) this.#aborted.add(event)
+    if (this.#unwatched.size <= UNWATCHED_MAX) return
+    for (const event of this.#unwatched)
+      this.#queued.set(
+        event,
+        whenAborted(event.signal as AbortSignal, () => void this.#aborted.add(event)),
+      )
+    this.#unwatched.clear()
   }
 
   #pushTimed(event: QueuedEvent): void {

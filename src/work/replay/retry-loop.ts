@@ -142,16 +142,22 @@ function mayCallParticipant(run: WorkRun, call: CallRow, limits: RetryLimits): b
 }
 
 /** Call it inside the attempt, before the attempt's code. */
-function dependenciesOf(run: WorkRun, call: CallRow, limits: RetryLimits): AttemptDependencies {
-  const serverRun = mayCallParticipant(run, call, limits) ? run.writer.serverRun : undefined
-  const isRemote = hasBarrier(run, call, limits)
-  const attempt = runningAttempt.get()
-  return {
-    input: run.row.input,
-    transactions: run.job.transactions,
-    get serverRun() {
-      return isRemote || hasCalledParticipant(attempt) ? serverRun : undefined
-    },
+class DependenciesOfAttempt implements AttemptDependencies {
+  readonly input: string | null
+  readonly transactions: AttemptDependencies['transactions']
+  readonly #serverRun: number | undefined
+  readonly #isRemote: boolean
+  readonly #attempt = runningAttempt.get()
+
+  constructor(run: WorkRun, call: CallRow, limits: RetryLimits) {
+    this.input = run.row.input
+    this.transactions = run.job.transactions
+    this.#serverRun = mayCallParticipant(run, call, limits) ? run.writer.serverRun : undefined
+    this.#isRemote = hasBarrier(run, call, limits)
+  }
+
+  get serverRun(): number | undefined {
+    return this.#isRemote || hasCalledParticipant(this.#attempt) ? this.#serverRun : undefined
   }
 }
 
@@ -299,7 +305,7 @@ async function attemptInTurn<T>(
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
         const limitAtMs = store.clock.monotonic() + timeoutMs
-        const dependencies = dependenciesOf(run, call, limits)
+        const dependencies = new DependenciesOfAttempt(run, call, limits)
         const running = (async () => work(attempt, supervisor))()
         current = {
           key: attemptKey(context.idempotencyKey, call),
