@@ -25,8 +25,6 @@ const PLOTS = {
   'jobs/backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
   'jobs/kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
   'jobs/single': ['jobs', 'single starts', 'Jobs that are started one by one'],
-  'jobs/write': ['jobs', 'one write each, nearby', 'A backlog of jobs that write a row'],
-  'jobs/cpu': ['jobs', 'write: cpu', 'CPU time of a job that writes'],
   'locks/redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
   'locks/redis-contended': ['locks', 'redis, 8 processes', 'Locks in Redis, 8 processes'],
   'locks/redis-p99': ['locks', 'redis, 8 processes, wait p99', 'p99 wait in Redis, 8 processes'],
