@@ -199,9 +199,9 @@ export interface CallReader extends Pick<TransactionBase, 'store' | 'query'> {
   readonly omitsResults?: true
 }
 
-/** The result of a group of branches is kept, because it names the branch that has decided it. */
+/** Holdfast's own results are kept, because decisions depend on them: the branch that has decided a group, or a cause. */
 const SMALL_RESULT = sql`
-  case when octet_length(result) > 200 and kind not in ('all', 'race') then 'null' else result end as result`
+  case when octet_length(result) > 200 and kind not in ('all', 'race', 'compensate', 'seeds') then 'null' else result end as result`
 
 /** Returns the calls of each item, oldest first. The map's key is the item's `incarnation`. */
 export async function readCalls(
