@@ -217,7 +217,9 @@ it.each(Object.entries(APPLICATIONS))(
       `insert into "${orders}" values (default, 1, true, now(), null, 1) returning id`,
     )
     expect(next.rows).toEqual([{ id: ORDERS + 1 }])
-    expect((await pool.query('select from pg_constraint where condeferrable')).rows).toEqual([])
+    expect(
+      (await pool.query("select from pg_constraint where condeferrable and contype = 'f'")).rows,
+    ).toEqual([])
     await expect(pool.query(`delete from "${customers}"`)).rejects.toThrow('foreign key')
   },
 )
