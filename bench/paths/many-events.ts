@@ -17,7 +17,7 @@ export const manyEvents: Path = async ({ url, tripsOf }) => {
   const results: Result[] = []
   for (const system of LIBRARIES) {
     const library = await libraries[system]({ load: loader('newest'), driver: 'pg', at: url, max: 2 })
-    const hf = library.connect(library.pool ? { pool: library.pool } : {})
+    const hf = library.connect('pool' in library && library.pool ? { pool: library.pool } : {})
     await hf.migrate()
     const topic = benchTopic(hf, 'orders')
     const trips: number[] = []
