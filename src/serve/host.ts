@@ -2,7 +2,7 @@ import type { LockEngine } from '../concurrency/lock/engine.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import type { BrokerConfig } from './config.ts'
 
-/** What the server needs from the command line, which reads files and loads drivers. */
+/** The services that the server needs from the command line, which reads files and loads drivers. */
 export interface ServeHost {
   readText(path: string): string
   openLocks(url: string): Promise<{ readonly engine: LockEngine; close(): unknown }>

@@ -92,7 +92,7 @@ export interface WaitingMessage {
   readonly attempts: number
   /** The innermost cause of the last failure, in one line. */
   readonly reason: string | null
-  /** What an operator has asked for, until a worker carries it out. Otherwise null. */
+  /** An operator's request, until a worker carries it out. Otherwise null. */
   readonly request: 'retry' | 'give-up' | null
   /** One sentence that explains why the message waits. */
   readonly why: string

@@ -19,7 +19,7 @@ export interface Overview extends DeliveryOverview {
   readonly hasBrokerConsumers: boolean
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
-  /** The paused schedules of `hf.cron` that start a job or a saga. Those that run a function are in `paused`. */
+  /** The paused schedules of `hf.cron` that start a job or a saga. Schedules that run a function are in `paused`. */
   readonly pausedSchedules: readonly PausedSchedule[]
   /**
    * The numbers of jobs and sagas that are being retried or are stuck. `compensating` is the part of `retrying`

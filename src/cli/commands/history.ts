@@ -13,7 +13,7 @@ const HISTORY = {
   name: { type: 'string', value: 'NAME', summary: 'filter by job, saga, schedule or consumer name' },
 } as const
 
-/** What the workers and the operators have done. */
+/** The past activity of the workers and the operators. */
 export const historyCommands: readonly Command[] = [
   listing(
     { name: 'history', summary: 'show throughput, failures and lag for each minute', options: HISTORY },

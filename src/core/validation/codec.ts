@@ -63,7 +63,7 @@ const TAG = '$holdfast'
 export interface Encoded {
   /** Null for `undefined`. */
   readonly text: string | null
-  /** What the text stands for, so that a hash need not parse it. Use it at once, because it may be the caller's own value. */
+  /** The value that the text stands for, so that a hash need not parse it. Use it at once, because it may be the caller's own value. */
   readonly json: unknown
 }
 

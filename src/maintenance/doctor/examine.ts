@@ -21,7 +21,7 @@ type ExaminedStore = PlacedStore &
     | { readonly kind: 'postgres'; readonly pool?: ProbedPool }
   )
 
-/** What the operator has said about the deployment. */
+/** The operator's statements about the deployment. */
 export interface Plan {
   readonly leaseMs: number
   readonly poolConnections: number | undefined

@@ -23,7 +23,7 @@ import { type OwnMark, readOwnMark } from './takeover.ts'
  */
 const CLOSE_MS = 2_000
 
-/** What a consumer must know before it subscribes to a partition. */
+/** The facts that a consumer needs before it subscribes to a partition. */
 interface OpenedPartition extends OpenedSession {
   readonly lease: LeaseEpoch
   readonly keyQueues: readonly StoredKeyQueue[]

@@ -11,7 +11,7 @@ const HANDED_BACK = columns('incarnation epoch holder claimed_at_ms begun')
 /**
  * Undoes the claims of prefetched jobs whose functions were not called. Each keeps its place in the queue, and nothing
  * counts as an attempt, a crash or an interruption. Its epoch stays raised, so that the next claim loads a
- * cancellation that has arrived meanwhile.
+ * cancellation that has arrived since this claim.
  *
  * A debounced job stays begun, because a later start may have created its successor. Returns the jobs that were
  * skipped because their rows are locked. Repeating the call is harmless.

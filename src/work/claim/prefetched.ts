@@ -1,6 +1,6 @@
 /**
- * The *prefetched* jobs: those that a runner has claimed before it has a slot for them. Uses no clock and no I/O;
- * runner/prefetcher.ts begins them, or hands them back.
+ * A job is *prefetched* if a runner has claimed it before it has a slot for it. Uses no clock and no I/O;
+ * runner/prefetcher.ts begins these jobs, or hands them back.
  *
  * A short job would otherwise leave its slot empty for a round trip and a commit, which is about as long as it
  * runs, and would pay a tenth of a claim. So in a backlog of jobs that have proved short, the runner claims as many

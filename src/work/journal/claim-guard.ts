@@ -19,7 +19,7 @@ export interface Guard extends Holder {
   readonly epoch: bigint
 }
 
-/** What a statement must check before it writes for an item. */
+/** The claim and the preconditions that a statement must check before it writes for an item. */
 export interface CallAuthor {
   readonly guard: Guard
   readonly id: string

@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks'
 import type { Selection } from '../parts/table.tsx'
 
 export interface RowSelection<Row> extends Selection {
-  /** The selected rows. Those of other pages are as they were when they were selected. */
+  /** The selected rows. Rows of other pages stay as they were when they were selected. */
   readonly rows: readonly Row[]
   clear(): void
 }
