@@ -10,14 +10,12 @@
 import { readOnPrimary } from '../../store/on-primary.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { shortenIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { columns, rowsOf } from '../rows/columns.ts'
-import { REFUSED_CALL } from '../rows/conditions.ts'
 import { leaseOf } from '../rows/holders.ts'
 import { type CallRow, ON_FAILURE_PATH, STAGE } from '../rows/rows.ts'
 import { type CallAuthor, IS_SAME_CLAIM, isNotCancelled } from './claim-guard.ts'
 import { hasPrecondition, PRECONDITION, type Precondition, preconditionValues } from './preconditions.ts'
-import { CallRefused } from './write-call.ts'
+import { writeIfHeld } from './write-call.ts'
 
 const CLAIM = columns('incarnation epoch holder claimed_at_ms')
 const SEEN = columns('position settled_at_ms')
@@ -29,7 +27,6 @@ const FIXED_VALUES = sql.raw(`${STAGE.settled}, 'job-transaction', 'done', 0, 0,
  */
 export async function writeJobTransaction(tx: Transaction, author: CallAuthor, row: CallRow): Promise<void> {
   const { store } = tx
-  const held = selectJob(store, author, row)
   const insert = (from: Sql): Sql =>
     sql`
       insert into ${store.table('work_call')} (
@@ -37,30 +34,13 @@ export async function writeJobTransaction(tx: Transaction, author: CallAuthor, r
         ids_drawn, attempts, failures
       )
       select
-        incarnation, ${row.position}, ${row.step}, ${row.beginOrder}, ${row.result}, ${row.beganAtMs},
+        ${author.incarnation}, ${row.position}, ${row.step}, ${row.beginOrder}, ${row.result}, ${row.beganAtMs},
         ${row.settledAtMs}, ${FIXED_VALUES}
       from ${from}
       where true
       on conflict do nothing
       returning 1 as one`
-  if (!store.dialect.writableCte) {
-    if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
-    if ((await tx.query(insert(sql`(${held})`))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
-    return
-  }
-  // `held` has a row if the job may commit. `written` has a row unless an earlier attempt has already
-  // committed a transaction with this name. `work_assert` raises an error if either is empty, which stops the
-  // COMMIT.
-  const write = sql`
-    with held as (${held}),
-    written as (${insert(sql`held`)})
-    select
-      ${store.table('work_assert')}(
-        (select count(*) from held),
-        (select count(*) from written)
-      ) as is_written,
-      ${shortenIdleLimit(store)}`
-  tx.beforeCommit(async () => write, undefined)
+  await writeIfHeld(tx, selectJob(store, author, row), insert)
 }
 
 /** True if the store still has these transactions of the job `incarnation`, and not merely repeats of them. */
@@ -99,7 +79,7 @@ function selectJob(store: Store, author: CallAuthor, { position }: CallRow): Sql
     : sql`s.phase = 'forward' and (s.held_epoch is null or ${isNotCancelled(store)})`
   const leaseEpoch = sql`(select l.epoch from ${leaseOf(store, guard.owner)})`
   return sql`
-    select s.incarnation
+    select 1 as one
     from ${store.table('work')} as s, ${rowsOf(store.dialect, 'g', CLAIM, [[incarnation, guard.epoch, guard.owner, claimedAtMs]])}
     where s.id = ${id}
       and ${IS_SAME_CLAIM.g}

@@ -39,9 +39,9 @@ export async function writeCall(tx: Transaction, author: CallAuthor, row: CallRo
   const rows = rowsOf(dialect, 'g', CALL, [callValues(incarnation, row)])
   // The stage must advance. Otherwise a duplicate attempt with a higher `deliveryOrder` would pass the
   // upsert's own check, and commit a second time.
-  const insert = (join: Sql): Sql =>
+  const insert = (source: Sql): Sql =>
     sql`
-      ${upsertCallsFrom(store, sql`${rows}${join} where 1 = 1`)} and current.stage < excluded.stage
+      ${upsertCallsFrom(store, sql`${rows} cross join ${source} where 1 = 1`)} and current.stage < excluded.stage
       returning position`
   const ahead = selectAhead(
     store,
@@ -51,17 +51,30 @@ export async function writeCall(tx: Transaction, author: CallAuthor, row: CallRo
   )
   const isCurrent = ahead === undefined ? sql`` : sql` and not exists (${ahead})`
   const held = sql`select name, epoch from ${leaseOf(store, guard.owner)} and epoch = ${guard.leaseEpoch}${isCurrent}`
-  if (!dialect.writableCte) {
+  await writeIfHeld(tx, sql`${held}${dialect.forKeyShare}`, insert)
+}
+
+/**
+ * Inserts a call's row if `held` selects a row, and keeps the transaction from committing otherwise, or if the insert
+ * returns nothing because another attempt was first. `insertFrom` must select from its argument, which has one row
+ * or none.
+ */
+export async function writeIfHeld(
+  tx: Transaction,
+  held: Sql,
+  insertFrom: (source: Sql) => Sql,
+): Promise<void> {
+  const { store } = tx
+  if (!store.dialect.writableCte) {
     if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
-    if ((await tx.query(insert(sql``))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
+    if ((await tx.query(insertFrom(sql`(select 1)`))).length === 0)
+      throw new CallRefused(REFUSED_CALL.conflict)
     return
   }
-  // `held` has a row if this runner may still write, and `written` has one unless another attempt was first.
-  // `work_assert` raises an error if either is empty, which stops the COMMIT.
-  const written = insert(sql.raw(' cross join held'))
+  // `work_assert` raises an error if either count is 0, which stops the COMMIT.
   const write = sql`
-    with held as (${held}${dialect.forKeyShare}),
-    written as (${written})
+    with held as (${held}),
+    written as (${insertFrom(sql`held`)})
     select
       ${store.table('work_assert')}(
         (select count(*) from held),
