@@ -30,7 +30,7 @@ import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { readSignals, type Signal } from '../rows/signals.ts'
 import { JOURNALS_BYTES_MAX, journalBytesOf, SMALL_JOURNAL_BYTES } from '../rows/sizes.ts'
 import { setWoken, wakeRunner } from '../rows/wake-runners.ts'
-import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
+import { type StoredItem, WORK_ROW } from '../rows/work-columns.ts'
 import { DEEP_HEAD, markReady, readHeads, readHeadsOfKeys, readUsage, type Search } from './candidates.ts'
 import { storeMissingKeyLimits } from './missing-key-limits.ts'
 import type { DueKind } from './poll.ts'
@@ -330,7 +330,9 @@ async function markHeld(
   return picked.flatMap(({ id }) => byId.get(id) ?? [])
 }
 
-export interface HeldRow extends StoredItem, Record<'journal_bytes', unknown> {
+export interface HeldRow extends StoredItem {
+  readonly incarnation: unknown
+  readonly journal_bytes: unknown
   /** The column `begun` as it was before the claim. Only the quota claim reads it. */
   readonly had_begun?: unknown
 }
@@ -370,7 +372,7 @@ export function hold(store: Store, holder: Holder, isPicked: Sql): Sql {
       held_epoch = ${holder.leaseEpoch}
     where ${isPicked}
       and ${isCurrent(store, holder)}
-    returning ${WORK_COLUMNS}, ${journalBytes} as journal_bytes`
+    returning ${WORK_ROW.selectList}, ${journalBytes} as journal_bytes`
 }
 
 /** Returns the items whose journals one read may load, and makes the others due again. */
@@ -415,7 +417,7 @@ export async function withJournals(
   const wanted = rows.filter(isLoaded).map(({ incarnation }) => Number(incarnation))
   const [calls, signals] = await Promise.all([readCalls(tx, wanted), readSignals(tx, wanted)])
   return rows.map((stored) => {
-    const row = toWorkRow(stored)
+    const row = WORK_ROW.read(stored)
     return {
       row,
       calls: calls.get(row.incarnation) ?? [],

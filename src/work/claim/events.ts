@@ -10,12 +10,13 @@ import type { Store } from '../../store/store.ts'
 import { logUnread } from '../replay/leave-memory.ts'
 import { kindsAs } from '../rows/columns.ts'
 import type { Holder } from '../rows/holders.ts'
+import type { StoredRow } from '../rows/row-shape.ts'
 import {
   CANCEL,
   isForReceive,
   readReceived,
+  SIGNAL_COLUMNS,
   type Signal,
-  type SignalRow,
   selectSignals,
   toSignal,
 } from '../rows/signals.ts'
@@ -51,13 +52,12 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
         ${given}
         cross join ${table('work_signal')} as e
           on e.number in (select number from ${table('work_signal')} where ${oldest})`
-  const columns = sql`number, work_id, incarnation, name, id, payload, sent_at_ms, unread_in`
   const events = sql`
-    select e.number, e.work_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms, e.unread_in
+    select ${SIGNAL_COLUMNS}
     from ${heads}
     order by e.number
     limit ${EVENTS_MAX}`
-  return (await store.read<SignalRow>(withinReadBudget(events, columns, 'payload'))).map(toSignal)
+  return (await store.read<StoredRow>(withinReadBudget(events, SIGNAL_COLUMNS, 'payload'))).map(toSignal)
 }
 
 /** True if `readEvents` may have left events out after these. */

@@ -21,7 +21,7 @@ import { type CarriedClaim, limitLockWaits, SHARED_BATCH } from '../journal/jour
 import { columns, rowsOf } from '../rows/columns.ts'
 import { inIndex } from '../rows/conditions.ts'
 import { type Holder, selectHeldWork } from '../rows/holders.ts'
-import { WORK_COLUMNS } from '../rows/work-columns.ts'
+import { WORK_ROW } from '../rows/work-columns.ts'
 import { lockHeadsOfKeys, lockMostUrgent, selectTopRank } from './candidates.ts'
 import { type ClaimedItem, type HeldRow, hold, lockIdOf, withinBudget, withJournals } from './claim.ts'
 import type { DueKind } from './poll.ts'
@@ -86,7 +86,7 @@ interface ClaimedRow extends HeldRow {
   readonly turn: unknown
 }
 
-const CLAIMED = sql`${WORK_COLUMNS}, journal_bytes, had_begun, turn`
+const CLAIMED = sql`${WORK_ROW.selectList}, journal_bytes, had_begun, turn`
 const QUOTA = columns('kind due_at_ms quota lock_id concurrency concurrency_per_key')
 const NO_LIMIT = Number.MAX_SAFE_INTEGER
 

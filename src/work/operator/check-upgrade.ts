@@ -12,7 +12,7 @@ import { currentState } from '../rows/current-state.ts'
 import { hasAncestor } from '../rows/removal.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import type { WorkState } from '../rows/states.ts'
-import { type StoredItem, toWorkRow, WORK_COLUMNS } from '../rows/work-columns.ts'
+import { type StoredItem, WORK_ROW } from '../rows/work-columns.ts'
 import { applySchema, needsInputCheck } from '../runner/check-input.ts'
 import { executeCode } from '../runner/execute-code.ts'
 
@@ -50,7 +50,7 @@ export async function checkUpgrade(
   let after = ''
   for (;;) {
     const rows = await store.read<StoredItem & { state: WorkState }>(sql`
-      select ${WORK_COLUMNS}, ${currentState(store)} as state
+      select ${WORK_ROW.selectList}, ${currentState(store)} as state
       from ${store.table('work')} as s
       where ${isReplayable(store)}
         and is_erased = 0
@@ -59,7 +59,7 @@ export async function checkUpgrade(
       limit ${BATCH}`)
     if (rows.length === 0) return { checked, problems }
     after = (rows.at(-1) as StoredItem).id
-    const items = rows.map((row) => ({ ...toWorkRow(row), state: row.state }))
+    const items = rows.map((row) => ({ ...WORK_ROW.read(row), state: row.state }))
     const incarnations = items.map(({ incarnation }) => incarnation)
     const calls = await store.transaction((tx) => readCalls(tx, incarnations), { readOnly: true })
     for (const row of items) {

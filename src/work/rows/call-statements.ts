@@ -4,41 +4,39 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction, TransactionBase } from '../../store/store.ts'
 import { columns, columnsOf } from './columns.ts'
 import { REFUSED_START_PREFIX } from './refused-start.ts'
+import { BIGINT, INTEGER, OPTIONAL_TEXT, rowShape, type StoredRow, TEXT } from './row-shape.ts'
 import { type CallRow, JOB_CALL, STAGE } from './rows.ts'
 
-export const CALL = columns(
-  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result ' +
-    'error failure attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after ' +
-    'failed_attempts lacks_handler',
-)
+const CALL_ROW = rowShape<CallRow>({
+  position: TEXT,
+  beginOrder: INTEGER,
+  deliveryOrder: INTEGER,
+  madeAfter: INTEGER,
+  stage: INTEGER,
+  kind: TEXT,
+  step: TEXT,
+  inputHash: TEXT,
+  idsDrawn: INTEGER,
+  outcome: TEXT,
+  result: TEXT,
+  error: TEXT,
+  failure: OPTIONAL_TEXT,
+  failedAttempts: OPTIONAL_TEXT,
+  attempts: INTEGER,
+  failures: INTEGER,
+  dueAtMs: BIGINT,
+  beganAtMs: BIGINT,
+  settledAtMs: BIGINT,
+  finishedAtMs: BIGINT,
+  caller: TEXT,
+})
+
+export const CALL = [...columns('incarnation lacks_handler'), ...CALL_ROW.columns]
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
-  const failure = row.attempts > 0 ? (row.failure ?? null) : null
-  return [
-    incarnation,
-    row.position,
-    row.beginOrder,
-    row.deliveryOrder,
-    row.stage,
-    row.kind,
-    row.step,
-    row.inputHash,
-    row.idsDrawn,
-    row.outcome,
-    row.result,
-    row.error,
-    failure,
-    row.attempts,
-    row.failures,
-    row.dueAtMs,
-    row.beganAtMs,
-    row.settledAtMs,
-    row.finishedAtMs,
-    row.caller,
-    row.madeAfter,
-    row.failedAttempts ?? null,
-    Number(failure !== null && lacksHandler(parseError(failure))),
-  ]
+  const failure = row.attempts > 0 ? row.failure : undefined
+  const hasNoHandler = failure !== undefined && lacksHandler(parseError(failure))
+  return [incarnation, Number(hasNoHandler), ...CALL_ROW.values({ ...row, failure })]
 }
 
 /**
@@ -158,33 +156,6 @@ export async function insertCalls(
   await tx.execute(tx.store.dialect.insertRows(tx.store.table('work_call'), CALL, values))
 }
 
-interface StoredCall {
-  readonly incarnation: unknown
-  readonly position: string
-  readonly begin_order: unknown
-  readonly delivery_order: unknown
-  readonly made_after: unknown
-  readonly stage: unknown
-  readonly kind: CallRow['kind']
-  readonly step: string
-  readonly input_hash: string | null
-  readonly ids_drawn: unknown
-  readonly outcome: CallRow['outcome']
-  readonly result: string | null
-  readonly error: string | null
-  readonly failure: string | null
-  readonly failed_attempts: string | null
-  readonly attempts: unknown
-  readonly failures: unknown
-  readonly due_at_ms: unknown
-  readonly began_at_ms: unknown
-  readonly settled_at_ms: unknown
-  readonly finished_at_ms: unknown
-  readonly caller: string | null
-}
-
-const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
-
 /**
  * Matches the rows that a replay loads. It excludes the named transactions of jobs: each of those is read
  * only when the job calls it, and an operator's retry does not delete it.
@@ -215,35 +186,12 @@ export async function readCalls(
   const selected = tx.omitsResults
     ? sql`${sql.names(CALL.filter(({ name }) => name !== 'result'))}, ${SMALL_RESULT}`
     : sql.names(CALL)
-  const rows = await tx.query<StoredCall>(sql`
+  const rows = await tx.query<StoredRow>(sql`
     select ${selected}
     from ${store.table('work_call')}
     where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
       and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`}
     order by incarnation, begin_order`)
-  for (const row of rows)
-    found.get(Number(row.incarnation))?.push({
-      position: row.position,
-      beginOrder: Number(row.begin_order),
-      deliveryOrder: Number(row.delivery_order),
-      madeAfter: Number(row.made_after),
-      stage: Number(row.stage) as CallRow['stage'],
-      kind: row.kind,
-      step: row.step,
-      inputHash: row.input_hash,
-      idsDrawn: Number(row.ids_drawn),
-      outcome: row.outcome,
-      result: row.result,
-      error: row.error,
-      ...(row.failure !== null && { failure: row.failure }),
-      ...(row.failed_attempts !== null && { failedAttempts: row.failed_attempts }),
-      attempts: Number(row.attempts),
-      failures: Number(row.failures),
-      dueAtMs: numberOrNull(row.due_at_ms),
-      beganAtMs: Number(row.began_at_ms),
-      settledAtMs: numberOrNull(row.settled_at_ms),
-      finishedAtMs: numberOrNull(row.finished_at_ms),
-      caller: row.caller,
-    })
+  for (const row of rows) found.get(Number(row.incarnation))?.push(CALL_ROW.read(row))
   return found
 }

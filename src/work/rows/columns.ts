@@ -2,46 +2,19 @@
 import type { Dialect, InsertColumn } from '../../store/sql/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../../store/sql/sql.ts'
 
-const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries([
-  ...[
-    'begin_order',
-    'delivery_order',
-    'made_after',
-    'stage',
-    'ids_drawn',
-    'attempts',
-    'failures',
-    'priority',
-    'place',
-    'input_check',
-    'lacks_handler',
-    'begun',
-    'is_decisive',
-    'quota',
-    'server_run',
-    'has_compensation',
-    'key_concurrency',
-    'key_rate',
-  ].map((name) => [name, 'integer']),
-  ...['incarnation', 'parent_incarnation', 'retry_id', 'epoch', 'held_epoch', 'guard_epoch'].map((name) => [
-    name,
-    'bigint',
-  ]),
-  ...['after_ms', 'not_before_ms', 'total_timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map(
-    (name) => [name, 'bigint'],
-  ),
-  ...[
-    'parked_at_ms',
-    'began_at_ms',
-    'settled_at_ms',
-    'finished_at_ms',
-    'retention_ms',
-    'failure_retention_ms',
-  ].map((name) => [name, 'bigint']),
-  ...['lock_id', 'concurrency', 'concurrency_per_key'].map((name) => [name, 'bigint']),
-  ...['last_tick_ms', 'requested_at_ms', 'next_at_ms'].map((name) => [name, 'bigint']),
-  ...['claimed_at_ms', 'signal_incarnation', 'signal_number', 'sent_at_ms'].map((name) => [name, 'bigint']),
-])
+/** The types of the names that `columns` gets. A name that ends in `_ms` is a bigint too, and all others are text. */
+const INTEGERS = new Set(
+  [
+    'delivery_order stage attempts priority place input_check lacks_handler begun is_decisive quota server_run',
+    'has_compensation key_concurrency key_rate',
+  ].flatMap((names) => names.split(' ')),
+)
+const BIGINTS = new Set(
+  [
+    'incarnation parent_incarnation retry_id epoch held_epoch guard_epoch lock_id concurrency concurrency_per_key',
+    'signal_incarnation signal_number',
+  ].flatMap((names) => names.split(' ')),
+)
 
 export interface Column extends InsertColumn {
   /**
@@ -51,11 +24,17 @@ export interface Column extends InsertColumn {
   readonly cast: SqlPart
 }
 
+export function columnOf(name: string, type: Column['type']): Column {
+  return { name, type, cast: { kind: 'text', text: `::${type} as "${name}"` } }
+}
+
 export function columns(names: string): readonly Column[] {
-  return names.split(' ').map((name) => {
-    const type = TYPES[name] ?? 'text'
-    return { name, type, cast: { kind: 'text', text: `::${type} as "${name}"` } }
-  })
+  return names.split(' ').map((name) => columnOf(name, typeOf(name)))
+}
+
+function typeOf(name: string): Column['type'] {
+  if (INTEGERS.has(name)) return 'integer'
+  return BIGINTS.has(name) || name.endsWith('_ms') ? 'bigint' : 'text'
 }
 
 /** Raw SQL is safe here, because the column names are constants in this file. */

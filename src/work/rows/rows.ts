@@ -169,7 +169,7 @@ export interface CallRow {
    * For operators: the latest failure of any phase, as JSON (see retry-loop.ts). Valid while `attempts` is
    * above 0.
    */
-  readonly failure?: string
+  readonly failure?: string | undefined
   /** For operators: the latest failed attempts, as JSON. See failed-attempts.ts. */
   readonly failedAttempts?: string | undefined
   /** The number of failed attempts in the current stage. */

@@ -13,6 +13,7 @@ import { NOW_US } from '../../store/sql/store-time.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { NOT_PARKED, TAKES_STARTS } from './conditions.ts'
 import { AWAITS_ITS_TURN } from './debounce.ts'
+import { BIGINT, rowShape, type StoredRow, TEXT } from './row-shape.ts'
 import { NEVER_BEGUN, parseIdentity, STAGE, type WorkEnd, type WorkRow, workIdentity } from './rows.ts'
 import { mailboxIsFull, overfillsMailbox } from './sizes.ts'
 import { wakeRunner } from './wake-runners.ts'
@@ -453,34 +454,29 @@ export function noteRefusal(
       and refusal is null`)
 }
 
-export interface SignalRow extends Record<'number' | 'incarnation' | 'sent_at_ms', unknown> {
-  readonly work_id: string
-  readonly id: string
-  readonly name: string
-  readonly payload: string | null
-  readonly unread_in: string | null
-}
+const SIGNAL_ROW = rowShape<Omit<Signal, 'key'>>({
+  number: BIGINT,
+  workId: TEXT,
+  incarnation: BIGINT,
+  name: TEXT,
+  id: TEXT,
+  payload: TEXT,
+  sentAtMs: BIGINT,
+  isUnread: { type: 'text', column: 'unread_in', decode: (kind) => kind !== null },
+})
+
+export const SIGNAL_COLUMNS: Sql = SIGNAL_ROW.selectList
 
 export function selectSignals({ table }: Store, where: Sql): Sql {
   return sql`
-    select number, work_id, incarnation, name, id, payload, sent_at_ms, unread_in
+    select ${SIGNAL_COLUMNS}
     from ${table('work_signal')}
     where ${where}`
 }
 
-export function toSignal(row: SignalRow): Signal {
-  const { number, work_id, incarnation, name, id, payload, sent_at_ms, unread_in } = row
-  return {
-    number: Number(number),
-    key: signalKey(name, id),
-    workId: work_id,
-    incarnation: Number(incarnation),
-    name,
-    id,
-    payload,
-    sentAtMs: Number(sent_at_ms),
-    isUnread: unread_in !== null,
-  }
+export function toSignal(stored: StoredRow): Signal {
+  const signal = SIGNAL_ROW.read(stored)
+  return { ...signal, key: signalKey(signal.name, signal.id) }
 }
 
 /** Returns the signals of each item. The map's key is the item's `incarnation`. */
@@ -491,7 +487,7 @@ export async function readSignals(
   const where = tx.store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)
   const found = new Map<number, Signal[]>(incarnations.map((incarnation) => [incarnation, []]))
   if (incarnations.length === 0) return found
-  for (const row of await tx.query<SignalRow>(selectSignals(tx.store, where)))
+  for (const row of await tx.query<StoredRow>(selectSignals(tx.store, where)))
     found.get(Number(row.incarnation))?.push(toSignal(row))
   return found
 }
@@ -499,7 +495,7 @@ export async function readSignals(
 /** Returns the signals of one item that no runner has marked as read yet. */
 export async function readUnreadOf(store: Store, incarnation: number): Promise<Signal[]> {
   const where = sql`incarnation = ${incarnation} and ${unindexed(sql`unread_in is not null`)}`
-  return (await readOnPrimary<SignalRow>(store, selectSignals(store, where))).map(toSignal)
+  return (await readOnPrimary<StoredRow>(store, selectSignals(store, where))).map(toSignal)
 }
 
 /**
