@@ -138,6 +138,11 @@ export interface JobOptions<Input, Tx = OwnTransaction, Given = Input, Progress 
   /**
    * How many jobs of this kind run at the same time in one worker. Default: 10, unless `concurrency`, `concurrencyPerKey` or the
    * worker's `concurrency` is larger.
+   *
+   * On PostgreSQL, a worker prefetches jobs that take less than 50 ms, unless their kind has limits or a
+   * debounce period. It claims up to five for each slot, and hands back those that have no slot after 100 ms.
+   * Until then, such a job looks like one whose function has just begun, so after a crash it waits for the
+   * lease to expire. Waiting for a slot never uses up an attempt.
    */
   readonly concurrencyPerWorker?: number
   /**
@@ -283,7 +288,22 @@ export interface JobStartOptions {
   readonly totalTimeoutMs?: number
 }
 
-/** The result of `hf.job`: one kind of job. Add it to the list of a worker. Any process can start it. */
+/**
+ * The result of `hf.job`: one kind of job. Add it to the list of a worker. Any process can start it.
+ *
+ * A retry of a job, a step or a handler does not repeat the starts, events and signals that an earlier
+ * attempt has made with `hf`, because their ids are derived from the `idempotencyKey` and their input. Equal
+ * calls within one attempt are counted, so each of them takes effect. If two items have the same input and a
+ * retry skips the first, the second looks like a repeat. There are four exceptions:
+ *
+ * - A call in `hf.transaction`, or the start of a kind with `debounce`, takes effect again, like the writes
+ *   that it belongs to.
+ * - A start whose work was cancelled starts new work.
+ * - `run` of a job, or `result` of a job that has returned a value, runs that job again, so that polling gets
+ *   a fresh answer. The job keeps its `idempotencyKey` and its named transactions.
+ * - `run` of a saga returns the earlier result. But a failed saga starts anew, and so does a failed job with
+ *   `onFailure`.
+ */
 export interface JobDefinition<Tx, Input, Output, Progress = unknown> extends WorkDefinition {
   /** The name that was passed to `hf.job`. */
   readonly name: string

@@ -84,6 +84,43 @@ export function sagaHandler<Tx, Data>(
      * Selects a separate barrier. Without it, a second consumer of a command in the same database fails
      * with CONFIG_INVALID. Set it only on the consumer that you add, to the same name for the command and its
      * compensation. Never change it while that consumer has open sagas. Default: the database's shared barrier.
+     *
+     * You do not need the option to rename a consumer or to retry a dead letter. The added consumer skips the
+     * compensation of a command from before its time, with a warning. If compensations have their own topic,
+     * it may fail with STEP_NOT_TRIED until the existing consumer has compensated. A consumer that you add in
+     * another database cannot tell such a command from a lost record. If the saga had received a reply, the
+     * compensation becomes a dead letter there, which you can discard. But if you have moved an existing
+     * consumer, copy its records and retry it.
+     *
+     * If you forgot the option, each command is handled by whichever consumer gets it first, and fails in the
+     * other. To repair this, stop the workers of both consumers, and run the SQL below, which moves the
+     * records of the added consumer `billing` of the topic `payments` to its new barrier. If its
+     * compensations have their own consumer, add that to both lists as `inbox/CONSUMER/TOPIC`. On SQLite,
+     * leave out `holdfast.`.
+     *
+     * ```sql
+     * begin;
+     *
+     * update holdfast.holdfast_idempotency_record
+     * set scope = 'participant/messages/billing'
+     * where scope = 'participant/messages'
+     *   and (id, 'command/' || phase) in (
+     *     select id, scope
+     *     from holdfast.holdfast_idempotency_record
+     *     where scope like 'command/%' and phase = '' and result in ('inbox/billing/payments')
+     *   );
+     *
+     * update holdfast.holdfast_idempotency_record
+     * set phase = 'billing'
+     * where scope like 'command/%' and phase = '' and result in ('inbox/billing/payments');
+     *
+     * commit;
+     * ```
+     *
+     * Then deploy the option, and start the workers. Retry any dead letters, the commands before their
+     * compensations. A compensation can overtake a failing command if it has its own topic, or if the command
+     * is a dead letter. It then acts on the other consumer's record, so check by hand the sagas that were
+     * compensated in this way before the repair.
      */
     readonly participant?: string | undefined
   },

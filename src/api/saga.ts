@@ -128,7 +128,13 @@ export interface SagaOptions<
   }
 }
 
-/** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
+/**
+ * The result of `hf.saga`. Add it to the list of a worker. Any process can start it.
+ *
+ * A saga with n steps needs n + 1 commits, which concurrent sagas share. Each of these adds one commit: a
+ * sleep, an `await` of something other than a call, a transaction that follows a step, and starting the saga
+ * in your own transaction.
+ */
 export interface SagaDefinition<
   Tx,
   Input,

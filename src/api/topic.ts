@@ -308,6 +308,8 @@ export interface Topic<Tx, E extends EventSchemas> extends CommandTopic<E> {
    * A batch keeps its row locks until its last event is done. So one slow event delays the others, and two
    * batches that update the same rows can deadlock.
    *
+   * The failed batch does not use up an attempt of its events.
+   *
    * @example
    * ```ts
    * const tickets = orders.batchConsumer('tickets', async (tx, events) => {

@@ -345,7 +345,7 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
       expect([await effects(), await deadLetters()]).toEqual([both('stock'), []])
     })
 
-    it('that lacked the `participant` option can be repaired with the SQL in the reference, whichever of them failed', async () => {
+    it('that lacked the `participant` option can be repaired with the SQL in its doc comment, whichever of them failed', async () => {
       const shop = await openShop(kind, { refundsOn })
       const { order, drain, consumer, effects, deadLetters } = shop
       const first = await order('a')
@@ -355,8 +355,8 @@ describe.each(storeKinds)('two consumers of a command on %s', (kind) => {
       expect(await effects()).toEqual(['billing charges b', 'stock charges a'])
       expect(await deadLetters()).toEqual([NAMES_THE_OPTION, NAMES_THE_OPTION])
 
-      const page = readFileSync(new URL('../../docs/reference/participants.md', import.meta.url), 'utf8')
-      const [, repair = ''] = /```sql\s+begin;(.*?);\s+commit;/s.exec(page) ?? []
+      const source = readFileSync(new URL('../../src/api/saga-messages.ts', import.meta.url), 'utf8')
+      const [, repair = ''] = /```sql\s+begin;(.*?);\s+commit;/s.exec(source.replace(/^ *\*/gm, '')) ?? []
       for (const statement of repair.split(';'))
         await shop.query(kind === 'sqlite' ? statement.replaceAll('holdfast.', '') : statement)
       await shop.retryDeadLetters()

@@ -54,6 +54,10 @@ const Options = v.object({
 /**
  * Calls one phase of a step over HTTP. Makes one attempt; it is safe to retry with the same options.
  *
+ * If a participant's phase makes this call and is refused, that counts as a failure of the phase. To pass the
+ * refusal on, catch it and throw your own. An attempt that sends several calls to one host must give each its
+ * own `step`, or the second call throws CONFIG_INVALID.
+ *
  * @throws STEP_REFUSED, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
  * participant responds with that code
  * @throws STEP_UNANSWERED if no response arrives, or if it has another error or no result

@@ -3,7 +3,14 @@ import type { Stored } from '../../core/validation/codec.ts'
 import type { OwnTransaction, TransactionOptions } from '../../store/store.ts'
 import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
 
-/** The second argument of a job's function, and of its `onFailure`. */
+/**
+ * The second argument of a job's function, and of its `onFailure`.
+ *
+ * If the function returns a value that contains a socket or a stream, the job is `completed` without a
+ * result: `result()` throws RESULT_DROPPED, and each process warns once per kind. If the result exceeds 16
+ * MiB or has a getter that throws, the job becomes `stuck`, and is not retried, because its work is already
+ * done. `holdfast jobs skip ID` completes it, and `holdfast jobs retry ID --accept-repeat run` runs it again.
+ */
 export interface JobContext<Tx = OwnTransaction, Progress = unknown> {
   /** The id of the job. */
   readonly id: string

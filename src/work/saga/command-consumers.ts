@@ -7,8 +7,8 @@
  * distinguish the two cases.
  *
  * Each record is an idempotency record with the scope `command/<step>/<phase>` and the saga's id. Its `phase`
- * is the participant, and its `result` is the consumer. The repair in docs/reference/participants.md relies
- * on this.
+ * is the participant, and its `result` is the consumer. The repair in the doc comment of `sagaHandler`'s
+ * `participant` option relies on this.
  *
  * @see docs/design/participants-and-two-phase.md
  */

@@ -6,7 +6,6 @@ const CHECKOUT_PACKAGES = ['kysely', 'better-sqlite3', 'pg', 'zod']
 
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
-  { page: 'recipes', packages: ['libsql', 'zod'] },
   { page: 'row-locks', packages: ['pg', 'libsql', 'zod'] },
   { page: 'once', section: 'reference', packages: ['libsql'] },
   { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
@@ -14,6 +13,8 @@ const GUIDES: readonly Guide[] = [
   { page: 'sagas', packages: ['libsql'] },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite
+  { page: 'participants', section: 'reference', packages: ['libsql', 'zod'] },
+  { page: 'channels', section: 'reference', packages: ['libsql', 'zod'] },
   { page: 'locks', packages: ['libsql'] },
   { page: 'ids', packages: ['libsql'], env: { ID_KEY: '0x5bd1e9955bd1e995' } },
   {
