@@ -269,6 +269,10 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * application uses another role, grant its permissions afterwards. To migrate with your own tool, use
    * `migrationSql` from `holdfast/admin`.
    *
+   * On PostgreSQL, it builds the indexes of large tables last, without blocking writers, and `holdfast
+   * doctor` lists any that are missing. With a database library that has no `pool`, it leaves those to
+   * `holdfast migrate`.
+   *
    * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version, or too old to upgrade
    * @example
    * ```ts

@@ -13,6 +13,10 @@ const Options = v.object({ outsideTransaction: v.optional(flag, false) })
  * With `outsideTransaction`, it returns the statements that build the indexes of large tables concurrently, which
  * are none on SQLite. Run those afterwards, one statement at a time.
  *
+ * If a table is locked for about a second, the SQL fails without a change. On SQLite, a script cannot skip a
+ * column that exists, so it copies each table that gains one, and fails without a change if a later release
+ * has added columns to those tables.
+ *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @example
  * ```ts

@@ -30,7 +30,7 @@ export type OpenTransaction<Tx> = (
   limits: { readonly timeoutMs: number; readonly isolation?: Isolation | undefined },
 ) => PromiseLike<unknown>
 
-/** Everything that Holdfast needs from a database library. See docs/reference/integrations/adapters.md. */
+/** Everything that Holdfast needs from a database library. Pass it to `fromAdapter`. */
 export interface Adapter<Tx> {
   /** The library's name in error messages. */
   readonly name: string
@@ -57,6 +57,16 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
    * A `pg.Pool` on the same database, for Holdfast's background work. Workers and locks need it, except with
    * pg, Drizzle on pg, TypeORM, PGlite and SQLite. If your library accepts a pool, give it the same one.
    * `close` does not end the pool. Default: the library's own pool, if Holdfast can use it.
+   *
+   * Holdfast gives the pool's connections a timeout of 10 s for the DNS lookup and the TCP connect, unless
+   * the pool has `connectionTimeoutMillis`, where 0 means no timeout. It also turns on TCP keepalive after 30
+   * idle seconds, unless the pool has `keepAlive`. If you set `keepAlive: true`, set
+   * `keepAliveInitialDelayMillis` too, because most systems otherwise wait for two hours. Your own queries on
+   * the pool get these settings as well. Holdfast does not change the sockets of pg-native, of Cloudflare
+   * Workers, or of a pool that has the `stream` option. Cancel requests use that `stream` too.
+   *
+   * To close a dead connection, Holdfast has to see it. Kysely and custom adapters must therefore pass their
+   * own pool here, and Prisma's adapter must be created from a `pg.Pool`.
    */
   readonly pool?: PgPoolLike | undefined
   /**

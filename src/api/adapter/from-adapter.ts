@@ -26,6 +26,16 @@ const WAKE_DELAY_MS = 20
  * In a transaction that the application opens itself, every Holdfast call must be awaited: Holdfast cannot
  * delay that COMMIT. In `hf.transaction` and all other callbacks, it waits for calls that were not awaited.
  *
+ * Holdfast adds retries, timeouts, the isolation level and the check before COMMIT. The adapter's
+ * `transaction` must pass a new object for each transaction. On `postgres`, workers and locks need the `pool`
+ * option, and the adapter must set `maxConnections` if the library's pool is smaller than that one.
+ *
+ * Await every statement on a custom adapter's `tx`, because Holdfast cannot see them. One that fails just
+ * before COMMIT rolls the transaction back unnoticed. In a two-phase commit, one that follows PREPARE
+ * TRANSACTION commits by itself.
+ *
+ * To test an adapter, add it to `test/integrations/libraries/libraries.ts` in a checkout, next to `custom`.
+ *
  * @throws CONFIG_INVALID
  * @example
  * ```ts

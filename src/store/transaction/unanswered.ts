@@ -11,7 +11,14 @@ import type { Store } from '../store.ts'
 
 const silentStores = sharedByCopies('silentStores', () => new WeakMap<object, Store>())
 
-/** Records that `store` has not answered a request, if `error` is a timeout. Returns the error to throw. */
+/**
+ * Records that `store` has not answered a request, if `error` is a timeout. Returns the error to throw.
+ *
+ * A job, step or compensation that catches such a timeout fails its attempt, which counts towards
+ * `maxAttempts`. That also holds if the timeout comes from an `AbortSignal.timeout` that the application has
+ * passed. A callback that blocks the process until PostgreSQL ends its idle transaction counts as a lost
+ * connection.
+ */
 export function asUnanswered(error: unknown, store: Store, unanswered: UnansweredRequest): unknown {
   // Mark this error without replacing it, because the caller expects to get the reason of its own
   // `AbortSignal.timeout` back.
