@@ -1,6 +1,6 @@
 /**
  * Bundles the production package: one file for each entry point, and chunks with the code that they share.
- * docs/design/bundle.md has the reasons.
+ * docs/design/api.md has the reasons.
  */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, posix } from 'node:path'

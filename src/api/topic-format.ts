@@ -1,4 +1,4 @@
-/** Converts the events of a topic to messages and back. See docs/design/shared-brokers.md. */
+/** Converts the events of a topic to messages and back. See docs/design/messages.md. */
 
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'

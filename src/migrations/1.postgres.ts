@@ -294,7 +294,7 @@ end $holdfast$`,
   `create index "holdfast_inbox_parked_request" on @schema@."holdfast_inbox_parked" (scope) where request is not null`,
 
   /**
-   * The tables of the queue. See docs/design/default-message-path.md.
+   * The tables of the queue. See docs/design/messages.md.
    *
    * - `queue_message` is the log. Offsets are unique across all topics. `expires_at_ms` is the time at which
    *   the event exceeds its `maxRetentionMs`. It is null for most events.
@@ -785,7 +785,7 @@ end $holdfast$`,
 ) with (fillfactor = 50)`,
 
   /**
-   * `work`: one row per item. docs/design/work-row.md has the reason for each column and index.
+   * `work`: one row per item. docs/design/jobs.md has the reasons for its design.
    * - `phase`: see `WorkPhase`. `state` is generated from it. current-state.ts accounts for state changes that
    *   happen without a write, such as a delay that has passed.
    * - `due_at_ms`: the time at which the item resumes. Null if it waits for an event.
@@ -808,7 +808,8 @@ end $holdfast$`,
    * - `kept_ms`: how long the cleanup has extended the retention, because an ancestor was still kept.
    * - `kind`: `job`, `saga`, `schedule` for the function of `hf.cron`, or `declared` for a transaction of
    *   `holdfast serve`.
-   * - `work_key`: the result of the option `key` at the start.
+   * - `work_key`: the result of the option `key` at the start. The item counts towards that key's limit even if
+   *   its worker's version of the code has no such limit.
    * - `dedup_key`: the unique key or the debounce key of the start. `dedup` is `unique` (insert-starts.ts), `debounce` or
    *   `closed` (debounce.ts), or null if the key no longer deduplicates starts.
    * - `is_ready`: 1 if the item is known to be due. See claim/candidates.ts.
@@ -898,7 +899,25 @@ end $holdfast$`,
     else 'queued' end) stored
 ) with (autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on)`,
 
-  /** work/rows/conditions.ts explains the conditions of these indexes. */
+  /**
+   * The indexes of `work`. work/rows/conditions.ts explains their conditions. A job that is started without
+   * options appears only in the primary key and in these:
+   * - `work_poll`: the poll finds the earliest due time of a kind.
+   * - `work_urgency`: the claim finds the first due items of each priority.
+   * - `work_state`: lists and counts. Crash recovery and concurrency limits also find the running items there.
+   * - `work_ended`, `work_expiry`: metrics find the recently finished items, and the cleanup the expired ones.
+   *
+   * The others contain only the rows that use a feature:
+   * - `work_ready`, `work_unready`: the claim, if the first due items belong to a key at its limit.
+   * - `work_deadline`: items that time out while they wait for a concurrency or rate limit.
+   * - `work_timed`: the `scheduled` and `waiting` items that have become due.
+   * - `work_held`: items that a worker still holds, although they are compensating or finished.
+   * - `work_key`, `work_dedup_key`: lists and search by key.
+   * - `work_dedup`: the start allows one unfinished item per key.
+   * - `work_parked`, `work_mismatched`: a starting worker wakes the items that were parked under a wrong clock,
+   *   or that wait for matching code.
+   * - `work_cause`, `work_interrupted`: the operator's warnings.
+   */
   `create index "holdfast_work_poll" on @schema@."holdfast_work" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0`,
   `create index "holdfast_work_urgency" on @schema@."holdfast_work" (name, urgency, poll_at_ms, place)

@@ -13,12 +13,15 @@
  * - A waiter that outlasts a patience gets its place back, so short timeouts do not starve callers with long ones.
  * - Several patiences apply at once, so a quick abort does not erase what a long timeout has shown.
  *
- * See docs/design/overload.md for the simpler rules that fail.
+ * See docs/design/connections.md for the simpler rules that fail.
  */
 import { systemClock } from '../core/time/clock.ts'
 import type { Expiry } from './engine/deadline.ts'
 
-/** A waiter needs this share of its patience to finish, or this many average holding times if that is longer. */
+/**
+ * A waiter needs this share of its patience to finish, or this many average holding times if that is longer.
+ * The margin has to cover late timers, but a larger one fails more callers after a stall.
+ */
 const NEEDED_SHARE = 1 / 16
 const NEEDED_HOLDS = 3
 /** Timers fire late, so equal timeouts expire at ages that differ by up to this share. */

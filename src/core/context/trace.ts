@@ -1,6 +1,6 @@
 /**
  * Carries a distributed trace through stored work and remote calls. Only the tracer interprets the headers, so
- * the engine does not depend on OpenTelemetry. See docs/design/traces.md.
+ * the engine does not depend on OpenTelemetry. See docs/design/stored-data.md.
  */
 import { channel } from 'node:diagnostics_channel'
 import { parseJsonOr } from '../validation/json.ts'

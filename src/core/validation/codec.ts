@@ -1,6 +1,6 @@
 /**
  * The codec for values that Holdfast stores and hands back to TypeScript: inputs, results and signals of
- * sagas, and results of `once` and of participants. docs/design/stored-values-and-context.md has the reasons.
+ * sagas, and results of `once` and of participants. docs/design/stored-data.md has the reasons.
  *
  * A value that JSON can hold is stored as that JSON. Any other value is stored in its place as
  * `{ "$holdfast": KIND, "value": … }`. An object of the application that has the key `$holdfast` is stored as a list of

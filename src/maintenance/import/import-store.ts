@@ -1,5 +1,5 @@
 /**
- * Moves a store from an SQLite file to PostgreSQL. See docs/design/store-import.md.
+ * Moves a store from an SQLite file to PostgreSQL. See docs/design/stored-data.md.
  *
  * 1. Both sides are checked, without a change or a lock. The target is then migrated, if it has no tables.
  * 2. A transaction locks the target's tables, and checks again that they are unused.

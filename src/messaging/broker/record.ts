@@ -2,7 +2,7 @@
  * Converts between records, which are bytes, and messages, which are text that any database can store.
  *
  * Nothing is lost in either direction. Most records are text already. For all others, the header
- * `holdfast-record` describes what the message's fields cannot hold. See docs/design/shared-brokers.md.
+ * `holdfast-record` describes what the message's fields cannot hold. See docs/design/messages.md.
  */
 import { isUtf8 } from 'node:buffer'
 import { HoldfastError } from '../../core/errors/errors.ts'

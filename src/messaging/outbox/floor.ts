@@ -11,7 +11,7 @@
  * as 0 if the server has restarted or changed, if the table was copied, or if the sequence was set back. No
  * clock or transaction id is compared. Each change raises `version`, so that the index has the live row at
  * its end. The migrations have the functions that do this, and
- * docs/design/flat-cost.md has the reasons.
+ * docs/design/stored-data.md has the reasons.
  */
 
 import { type Sql, sql } from '../../store/sql/sql.ts'

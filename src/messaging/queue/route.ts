@@ -14,7 +14,7 @@
  *    and only then reads from the broker.
  *
  * Invariant: all messages of a key in the queue are older than its messages on the broker. A message that
- * reaches both is skipped the second time. See docs/design/route-of-messages.md.
+ * reaches both is skipped the second time. See docs/design/messages.md.
  */
 
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'

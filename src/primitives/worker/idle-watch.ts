@@ -5,7 +5,8 @@
  *
  * The result is only a hint. If the statement fails or is blocked by a lock, all of its loops wake and poll
  * by themselves. A loop rejoins only after a successful poll of its own, so a store whose tables are locked
- * or missing does not affect the others.
+ * or missing does not affect the others. Lease renewals are never combined, so that a lock on one store's
+ * tables cannot make the other stores lose their leases.
  */
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'

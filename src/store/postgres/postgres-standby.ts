@@ -1,7 +1,7 @@
 /**
  * A commit waits until the synchronous standby has confirmed it. If that wait is cancelled, PostgreSQL reports
  * a success and shows the rows to everyone, although a failover can still lose them. So Holdfast asks another
- * connection before it cancels a request that may commit. See docs/design/database-incidents.md.
+ * connection before it cancels a request that may commit. See docs/design/connections.md.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { Deadline } from '../engine/deadline.ts'

@@ -1,7 +1,7 @@
 /**
  * A database that is full or read-only keeps its connections, so its error looks like that of a bad row. But
  * it is an outage. Like a lost connection, it therefore fails the whole transaction, even if the callback has
- * wrapped the error, or has caught it around a savepoint. See docs/design/database-incidents.md.
+ * wrapped the error, or has caught it around a savepoint. See docs/design/connections.md.
  */
 import type { OwnScope } from './own-scope.ts'
 

@@ -1,6 +1,6 @@
 /**
  * A caller that holds a connection must not wait long for another, because such callers can hold all connections of
- * a pool or a pooler, and then wait for each other. See docs/design/second-connections.md.
+ * a pool or a pooler, and then wait for each other. See docs/design/connections.md.
  */
 import type { Engine } from '../engine/engine.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'

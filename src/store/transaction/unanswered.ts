@@ -1,7 +1,7 @@
 /**
  * An unresponsive database causes the same timeout as slow work. The difference is that the transaction could
  * not even begin, or that its ROLLBACK gets no reply either. Jobs and handlers treat such a timeout as an
- * outage. See docs/design/silent-networks.md.
+ * outage. See docs/design/connections.md.
  */
 import { withoutFrames } from '../../core/diagnostics/users-frames.ts'
 import type { UnansweredRequest } from '../../core/errors/error-table.ts'

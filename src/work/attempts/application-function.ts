@@ -2,7 +2,7 @@
  * Decides whether an application's function has succeeded when it returns. It may have returned early because
  * it was aborted, or after catching an error that left its work undone. Every function of a job or a saga is
  * called through this file: jobs, `onFailure`, steps, pivots, reservations and compensations. See
- * docs/design/endings.md.
+ * docs/design/jobs.md.
  *
  * A transaction's callback is checked before its commit, so a confirmed commit is always a success. Calls to
  * participants do not pass through this file, because they run no function of the application.

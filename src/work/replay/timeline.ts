@@ -1,5 +1,5 @@
 /**
- * The order of events of one saga. See docs/design/saga-order-of-events.md.
+ * The order of events of one saga. See docs/design/sagas.md.
  *
  * Calls are numbered as the code makes them, and concurrent code makes them in the order in which earlier
  * calls return. A replay must therefore *deliver* outcomes, that is, hand them to the code, in their original

@@ -1,6 +1,6 @@
 /**
  * An item's state can change without a write: its delay passes, or its runner's lease expires. This file
- * derives the current state from the stored one. See docs/design/work-row.md.
+ * derives the current state from the stored one. See docs/design/jobs.md.
  */
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'

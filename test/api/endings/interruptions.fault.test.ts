@@ -1,6 +1,6 @@
 /**
  * Tests every combination of a cause that interrupts an attempt, a kind of callback, and a carelessly written program.
- * Each program saves six items, and is interrupted at the third. See docs/design/endings.md.
+ * Each program saves six items, and is interrupted at the third. See docs/design/jobs.md and sagas.md.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import {

@@ -1,7 +1,7 @@
 /**
  * Correct programs that resemble faulty ones. Each rule by which the engine rejects, delays or repeats work has at
  * least two, from error paths, shared helpers and slow services. If you add such a rule, add its programs first. See
- * docs/design/endings.md.
+ * docs/design/jobs.md and sagas.md.
  */
 import { once } from 'node:events'
 import { defineSagaReplies, type JobContext, type SagaContext } from 'holdfast'

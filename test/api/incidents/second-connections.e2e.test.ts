@@ -1,6 +1,6 @@
 /**
  * Transactions hold all connections, and then each makes the first call of its process. A call that waits for another
- * connection would wait forever. docs/design/second-connections.md says how each call avoids that.
+ * connection would wait forever. docs/design/connections.md says how each call avoids that.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { type Holdfast, silentLog } from 'holdfast'

@@ -93,7 +93,7 @@ export async function checkCostUnderSnapshot(production: Production): Promise<vo
     await database.query('vacuum analyze')
     await sleep(SETTLE_MS)
     // The rare full reads pass the dead rows on purpose, and belong to no request.
-    // Claims of sagas pass them too: see docs/design/flat-cost.md.
+    // Claims of sagas pass them too: see docs/design/stored-data.md.
     const cost = [...(await costOf(production, () => serve(10)))].filter(
       ([query, { calls }]) => calls >= ROUNDS && !query.includes('poll_at_ms'),
     )

@@ -1,5 +1,5 @@
 /**
- * Models the order of events (docs/design/saga-order-of-events.md). The saga can be reloaded in every state.
+ * Models the order of events (docs/design/sagas.md). The saga can be reloaded in every state.
  */
 import type { Model, Move } from './explore.ts'
 

@@ -11,7 +11,7 @@
  *   from a backup and may issue the same producer id again. Epochs also start at a random number, in case the
  *   producer has not yet noticed the closed connection.
  *
- * docs/design/kafka-driver.md explains why the driver's own producer is not used.
+ * docs/design/messages.md explains why the driver's own producer is not used.
  */
 
 import { randomInt } from 'node:crypto'

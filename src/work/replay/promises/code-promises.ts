@@ -1,6 +1,6 @@
 /**
  * Tracks the promises that a saga's code has received from its calls. When the saga's function returns, they
- * show which calls are still open, and which failures the code has not handled. See docs/design/endings.md.
+ * show which calls are still open, and which failures the code has not handled. See docs/design/sagas.md.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { CallKind } from '../../rows/rows.ts'

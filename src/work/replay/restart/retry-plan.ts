@@ -20,7 +20,7 @@
  * back to a second card does not charge the first one. After a retry, `totalTimeoutMs` no longer applies, but a
  * cancellation still counts.
  *
- * @see docs/design/saga-retries-and-callbacks.md
+ * @see docs/design/sagas.md
  */
 import { parseError } from '../../../core/error-record.ts'
 import { keepDraws, mayUseIds, seesKeptIds } from '../../rows/drawn-values.ts'
