@@ -36,6 +36,12 @@ const Options = v.object({
  * Keeps the schema, the counters of ids, and the store's identity. Does not touch your own tables, or a
  * broker outside the database. Also repairs a store whose tables were all truncated.
  *
+ * After such a repair, the store has a new identity, and ids can repeat. Locks in Redis, etcd or ZooKeeper
+ * stay, and with shards, you reset each store.
+ *
+ * A killed worker counts as running until its lease has expired, which takes its `ttlMs` plus any time that
+ * its process has skipped with `advance`. The error names a statement that ends the leases at once.
+ *
  * @throws CONFIG_INVALID if the database has another name, or if a worker runs in any process. Nothing is deleted then.
  * @throws SCHEMA_VERSION_MISMATCH if the database is not migrated
  * @example

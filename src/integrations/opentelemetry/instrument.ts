@@ -45,6 +45,26 @@ const Options = v.object({
  * continues in its events, jobs and sagas, and in the participants that they call.
  *
  * Call it once, after the SDK has started and before you start any worker.
+ *
+ * A job or a saga belongs to the trace in which it was started, and so do its retries, steps, compensations
+ * and children. Each attempt is a span. A step that is replayed from the journal does not run, so it has no
+ * span.
+ *
+ * - If no trace is active at the start, the work gets a new one, whose root is `start KIND NAME`. Each
+ *   scheduled run gets its own trace in this way. If the starting process has not called `instrument`,
+ *   nothing is stored, and each attempt is a separate trace.
+ * - A repeated start changes nothing, so the work stays in the first trace. Debounced work takes the trace of
+ *   its latest start, together with the input.
+ * - A signal or an operator's retry does not move the work to another trace.
+ * - A batch of events starts a new trace that links to the trace of each event. Tracing never splits a batch.
+ * - A job that keeps starting its own successor makes an endless trace. To cut it, start the successor inside
+ *   `context.with(ROOT_CONTEXT, …)`.
+ * - Holdfast adds the trace headers to the requests of `s.http` and `callStep` itself. It suppresses tracing
+ *   during `fetch`, because an instrumented `fetch` would add them a second time.
+ *
+ * TypeScript uses your SDK's propagator. Python and `holdfast serve` pass on only the W3C headers
+ * `traceparent`, `tracestate` and `baggage`. Jobs and sagas drop a header of more than 4,096 characters.
+ *
  * @throws CONFIG_INVALID
  * @example
  * ```ts

@@ -10,7 +10,6 @@ import { ownNats, ownRabbitmq } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
 
 it.each([
-  { page: 'find-a-race', packages: ['pg'] },
   { page: 'metrics-and-traces', packages: ['libsql', 'zod'] },
   { page: 'serverless', packages: ['pg'] },
   { page: 'studio', packages: ['libsql'] },

@@ -1,6 +1,6 @@
 /**
- * Runs the steps of docs/tutorial/first-race.md. To save time, it uses the existing test server and does not
- * try remedies. A command in a block marked `sh finds` must exit with status 1.
+ * Runs the steps of docs/tutorial/first-race.md. To save time, it uses the existing test server. A command in
+ * a block marked `sh finds` must exit with status 1, and a `text` block is the beginning of its output.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -11,9 +11,10 @@ import { linkPackages, root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
+import { expectedLine } from './follow-guide.ts'
 
 it('leads from an empty folder to a race that is found and fixed', async () => {
-  const [page = ''] = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8').split('## Where next')
+  const [page = ''] = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8').split('## Use it in')
   await using database = await freshDatabase()
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
@@ -27,7 +28,8 @@ it('leads from an empty folder to a race that is found and fixed', async () => {
   for (const { info, text, file } of readBlocks(page)) {
     if (/^ts/.test(info)) writeFileSync(folder.file(file ?? ''), text)
     if (info === 'text') {
-      expect(output).toContain(text)
+      const lines = text.split('\n')
+      expect(output.split('\n').slice(0, lines.length)).toEqual(lines.map(expectedLine))
       seen += 1
     }
     const [, command] = /^npx (holdfast race .*)$/.exec(text) ?? []
@@ -35,7 +37,7 @@ it('leads from an empty folder to a race that is found and fixed', async () => {
     const [, ...args] = command.split(' ')
     const { status, stdout, stderr } = spawnSync(
       process.execPath,
-      [join(root, 'dist/cli/main.js'), ...args, '--no-remedies', '--store', database.url],
+      [join(root, 'dist/cli/main.js'), ...args, '--store', database.url],
       { cwd: folder.path, encoding: 'utf8' },
     )
     output = stdout + stderr
