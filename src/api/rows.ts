@@ -97,6 +97,10 @@ type ReadArguments<Schema extends RowSchema> = [
  * Returns one row with its version, without a lock, or undefined if no row has the key. The values of the row are
  * `unknown` unless `options.schema` checks them. Outside a transaction, omit `tx`.
  *
+ * Like `lockRows`, this accepts a `Date` for a `date` or `timestamp` column in any time zone. It reads the
+ * `Date` as your ORM does, unless it is the very object that one of Holdfast's functions has returned. For a
+ * `Date` from your own `pg` query, pass the stored text.
+ *
  * @throws CONFIG_INVALID if the key matches several rows, or the column does not hold a version
  * @throws CONFIG_INVALID without `tx`, if `hf` has the `transaction` option
  * @throws PAYLOAD_INVALID if the row does not fit `schema`

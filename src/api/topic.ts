@@ -104,6 +104,10 @@ export interface TopicDefinition<E extends EventSchemas> {
    * letter. If it returns a promise that rejects, the record is retried. By default, the record is read as the
    * JSON `{ type, data }`.
    *
+   * A dead letter shows a binary value in base64. Its header `holdfast-record` then says so, and holds binary
+   * keys and headers. Its id can end in `~` and a hash, because different records may have the same id until
+   * `decode` has run.
+   *
    * @example
    * ```ts
    * hf.topic('scans', {

@@ -134,6 +134,19 @@ const NESTED = {
  * database of `hf`. That database can take part too, and is the only one that may be SQLite. The other
  * servers need `max_prepared_transactions` above 0, and every database needs `migrate`. Does no I/O.
  *
+ * The coordinator ends a deadlock across databases by retrying the younger transaction. Only a timeout ends a
+ * cycle that leads through one of these:
+ *
+ * - a database that is not a participant or the log of the youngest transaction's coordinator, or the workers
+ *   of a Citus cluster;
+ * - a wait in your code, for example for an HTTP call, a distributed lock, a pooled connection or a separate
+ *   transaction;
+ * - the write lock of an SQLite log, if one of the transactions omits the log from `only`, but needs that
+ *   lock to write its decision;
+ * - a table lock or a shared advisory lock of a branch that has already prepared;
+ * - a branch in which your code changes `application_name`, because Holdfast recognizes branches by a label
+ *   that it appends there.
+ *
  * @throws CONFIG_INVALID
  * @see Mohan, Lindsay and Obermarck, "Transaction management in the R* distributed database management
  * system" (1986)

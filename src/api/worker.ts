@@ -56,6 +56,9 @@ export interface Worker {
    * longer delay is left for later. Holdfast cannot ask an external broker whether it is empty, so it waits
    * until no event has arrived for `idleMs`.
    *
+   * A drain starts only the parts of the worker that have work, so idle consumers and schedules add almost
+   * nothing to its cost. The first drain after you add one takes longer, because it registers it.
+   *
    * @returns false if due work is left after `timeoutMs`. That work waits for the next worker.
    * @throws SCHEMA_VERSION_MISMATCH if the tables are missing, or the error with which one of the worker's
    *   components has failed

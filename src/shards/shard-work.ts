@@ -38,6 +38,9 @@ export function inEveryStore(definition: WorkDefinition): WorkDefinition {
  * Lets a consumer handle each event in the store of the event's key, instead of the store that published it. This is
  * how an event reaches another store. The topic needs a broker.
  *
+ * Every store reads the whole topic, as the group `CONSUMER.STORE`. An event's `id` becomes `STORE/ID` in
+ * other stores, unless it is a UUID.
+ *
  * @throws CONFIG_INVALID for other definitions
  * @example
  * ```ts

@@ -58,6 +58,10 @@ export interface VersionOptions {
    *
    * `timestamp`: a column such as an existing `updated_at`. `updateVersioned` always stores a later time. If
    * other code updates the row without changing the timestamp, that update is not detected.
+   *
+   * A timestamp costs one more statement on PostgreSQL. If a trigger sets the column to the current time,
+   * give it the condition `when (new.updated_at = old.updated_at)`, so that it cannot keep the version from
+   * increasing.
    */
   readonly kind?: 'counter' | 'timestamp'
   /**

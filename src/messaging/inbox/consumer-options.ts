@@ -94,6 +94,9 @@ export interface ConsumerOptions {
   /**
    * How long the consumer remembers a handled event, on the store's clock. A duplicate that arrives later is
    * handled again. Default: 7 days.
+   *
+   * On Kafka and NATS, a consumer stores its position about once a second. If it is killed and then stays
+   * down for longer than this time, the events of its last second can take effect again.
    */
   readonly retentionMs?: number | undefined
   /**

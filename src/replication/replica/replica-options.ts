@@ -31,7 +31,12 @@ export interface ReplicaOptions<C extends Collections> {
   readonly set?: string
   /** The maximum size of a value in bytes, encoded as JSON. Default 64 KiB; at most 1 MiB. */
   readonly maxPayloadBytes?: number
-  /** How far a received `last-writer-wins` write may be ahead of this machine's clock. Default 60,000. */
+  /**
+   * How far a received `last-writer-wins` write may be ahead of this machine's clock. Default 60,000.
+   *
+   * A write that is further ahead is rejected with CLOCK_DRIFT, and fetched once this clock has caught up.
+   * The other policies accept any timestamp.
+   */
   readonly maxDriftMs?: number
   /** Receives warnings and errors. Default: the logger of `hf`. */
   readonly log?: Logger

@@ -9,6 +9,35 @@ import { until } from '#support/wait'
 import { query } from '../../shards/client.ts'
 import { followGuide } from './follow-guide.ts'
 
+/** Follows the page's advice on two-phase commit. */
+const TWO_PHASE = `import { createShards } from 'holdfast/shards'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { add, eu, map, stores } from './bank.ts'
+
+const across = createTwoPhase(eu, stores)
+const shards = createShards(map, (_hf, name) => ({ work: name === map.home ? [across.recovery] : [] }))
+
+async function transfer(idempotencyKey: string, from: string, to: string, amount: number) {
+  const changeOf = async (customer: string, by: number) => ({ customer, by, store: (await shards.of(customer)).name })
+  const changes = [await changeOf(from, -amount), await changeOf(to, amount)]
+  changes.sort((a, b) => (a.customer < b.customer ? -1 : 1)) // opposite transfers would otherwise deadlock
+  await across.once(
+    { scope: from, idempotencyKey, input: { to, amount } },
+    async (tx) => {
+      for (const { store, customer, by } of changes) await add(tx[store]!, customer, by)
+    },
+    { only: [...new Set(changes.map(({ store }) => store))] },
+  )
+}
+
+await shards.worker().start()
+await Promise.all([
+  transfer('third', 'eu-ada', 'us-grace', 10),
+  transfer('third', 'eu-ada', 'us-grace', 10), // a repeated request
+  transfer('fourth', 'us-grace', 'eu-ada', 3),
+])
+await shards.close()`
+
 const REQUEST = `import { shards, startTransfer } from './transfers.ts'
 for (let i = 0; i < 2; i++) await startTransfer('during an outage', 'eu-ada', 'us-grace', 7)
 await startTransfer('within a store', 'eu-ada', 'eu-ada', 1)
@@ -36,6 +65,8 @@ it('prints the output that the page shows, and its saga outlasts an outage of th
       onTestFinished(() => void running.child.kill('SIGKILL'))
       return running
     }
+    await run('two-phase.ts', TWO_PHASE)
+    expect([await balanceIn(eu), await balanceIn(us)]).toEqual([63, 137])
     await run('request.ts', REQUEST)
     await us.crash()
     const worker = run('worker.ts', WORKER)

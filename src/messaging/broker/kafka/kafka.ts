@@ -44,8 +44,9 @@ import { KafkaTopics, type TopicSettings } from './topics.ts'
  * - Compacted topics work. A consumer receives the records that compaction has left.
  * - `from: 'latest'` stores the first position of each group in the compacted topic `holdfast.group-starts`
  *   (or `<prefix>.group-starts`), and creates that topic if necessary. The positions in all partitions are
- *   fixed when the group first starts. Partitions that are added later are read from their start. messages
- *   that it has already handled. If the offset is beyond the end, the group reads the whole partition again.
+ *   fixed when the group first starts. Partitions that are added later are read from their start.
+ * - If you reset a group's offsets, the consumer still skips the messages that it has already handled. If the
+ *   offset is beyond the end, the group reads the whole partition again.
  * - After such a reset, Holdfast may not detect that the log was truncated and has grown again. Detection
  *   resumes when the group acknowledges its next message. The same limit applies if `from: 'latest'` starts
  *   right after an unreadable batch.
