@@ -42,12 +42,27 @@ const frameless = new WeakSet<object>()
  * formatting a stack trace costs more than a transaction.
  */
 export function withoutFrames<E extends Error>(create: () => E): E {
+  const error = withFrameLimit(0, create)
+  frameless.add(error)
+  return error
+}
+
+/** A library calls its driver from so deep that V8's usual ten frames do not reach the application. */
+const DEEP_FRAMES = 100
+
+/** Builds an error whose trace has only the application's frames, if there are any. */
+export function withUsersFrames<E extends Error>(create: () => E): E {
+  const error = withFrameLimit(DEEP_FRAMES, create)
+  const frames = usersFrames(error).map(({ text }) => `\n    ${text}`)
+  if (frames.length > 0) error.stack = `${error.name}: ${error.message}${frames.join('')}`
+  return error
+}
+
+function withFrameLimit<E>(limit: number, create: () => E): E {
   const { stackTraceLimit } = Error
-  Reflect.set(Error, 'stackTraceLimit', 0)
+  Reflect.set(Error, 'stackTraceLimit', limit)
   try {
-    const error = create()
-    frameless.add(error)
-    return error
+    return create()
   } finally {
     Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
   }

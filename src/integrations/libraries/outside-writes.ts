@@ -5,6 +5,7 @@
  * it has taken from the root object. The guards watch statements and not query builders, because `tx` can run a query
  * that `db` has built. Holdfast takes its own connections outside the callback's context, so ids and locks pass.
  */
+import { withUsersFrames } from '../../core/diagnostics/users-frames.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
@@ -48,13 +49,11 @@ export function outsideWriteError(
   text: unknown,
   write = HEAD.exec(String(text))?.[1],
 ): Error {
-  const error = new HoldfastError('CONFIG_INVALID', {
-    subject: engineOf(scope.store).library?.name ?? 'transaction',
-    problems: [
-      `${write ?? 'a write'} is outside the transaction of its callback, so a retry would repeat it; ` +
-        'use tx, or a client with its own connections for a write that must survive a rollback',
-    ],
-  })
+  const subject = engineOf(scope.store).library?.name ?? 'transaction'
+  const problem =
+    `${write ?? 'a write'} is outside the transaction of its callback, so a retry would repeat it; ` +
+    'use tx, or a client with its own connections for a write that must survive a rollback'
+  const error = withUsersFrames(() => new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] }))
   refusals.add(error)
   return error
 }

@@ -48,6 +48,8 @@ export interface PrismaRequest {
   readonly action: string
   /** The call as the application has written it, such as `user.create`. */
   readonly clientMethod?: string
+  /** Knows where the application has made the call, unless the client has `errorFormat: 'minimal'`. */
+  readonly callsite?: { getLocation(): { readonly fileName: string; readonly lineNumber: number } | null }
   readonly transaction?: { readonly id?: string; readonly kind?: 'itx' | 'batch' }
   readonly protocolQuery: { readonly query: { readonly arguments?: { readonly query?: unknown } } }
 }

@@ -53,11 +53,12 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
     isInOwnCallback((tx) => (tx as PrismaHandle)._engine === root._engine)
 
   wrap(root._requestHandler, 'request', (call, self, given) => {
-    const { action, clientMethod, transaction, protocolQuery } = given[0] as PrismaRequest
+    const request = given[0] as PrismaRequest
+    const { action, transaction, protocolQuery } = request
     const writes = () => MODEL_WRITE.test(action) || isWrite(protocolQuery.query.arguments?.query, database)
     const scope = transaction?.kind === 'itx' ? openedBy.get(transaction.id) : callbackOn(roots)
     if (forbidsWrites(scope) && writes())
-      return Promise.reject(outsideWriteError(scope, undefined, clientMethod))
+      return Promise.reject(outsideWriteError(scope, undefined, nameOf(request)))
     const loss = transaction?.kind === 'itx' ? undefined : lostLock()
     if (loss !== undefined && writes()) return Promise.reject(loss)
     const waits =
@@ -67,6 +68,12 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
       !hasConnection()
     return waits ? inTurn(() => call(self, given)) : call(self, given)
   })
+}
+
+/** Prisma sends a query when it is awaited, in a later microtask, so no stack trace shows the line that wrote it. */
+function nameOf({ clientMethod = 'a write', callsite }: PrismaRequest): string {
+  const place = callsite?.getLocation()
+  return place ? `${clientMethod} at ${place.fileName}:${place.lineNumber}` : clientMethod
 }
 
 function takingTurns(): (run: () => unknown) => Promise<unknown> {

@@ -61,6 +61,14 @@ describe.each(setups.filter(({ name }) => name !== 'custom'))('$version $name on
   })
 
   describe('in a callback', () => {
+    it("names the application's line that has written through the root object", async () => {
+      const writing = hf.transaction(async () => void (await db.insert(db.root, 1)))
+      await expect(writing).rejects.toMatchObject({
+        ...OUTSIDE,
+        stack: expect.stringMatching(/libraries\/(libraries|outside-writes\.e2e\.test)\.ts:\d+/),
+      })
+    })
+
     it('fails a job at once if it writes through the root object', async () => {
       let runs = 0
       const job = hf.job(
