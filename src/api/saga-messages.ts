@@ -64,6 +64,16 @@ const HandlerOptions = v.object({ retentionMs: stepRetentionMs, participant: v.o
  * consumers of its database that do. If it reads that topic and has no handler for the command, it counts as
  * an observer, and gets every compensation.
  *
+ * STEP_REFUSED is an ordinary failure, which the consumer retries, if the call has no `reply`, if a
+ * compensation throws it, or if it comes from a nested `callStep`.
+ *
+ * Even without this wrapper, a handler never compensates before its command. While the command is queued or
+ * being retried, its compensation waits. If the command has become a dead letter, so does the compensation.
+ * It is not skipped, because the failed handler may have called another system, so retry the command and then
+ * the compensation, or purge both. With a broker, a compensation waits at most an hour for a command that its
+ * consumer has not received yet. You can wrap both handlers in one deploy, and the commands that they have
+ * applied in the 30 days before are still compensated.
+ *
  * @throws CONFIG_INVALID if an argument or option is invalid
  * @see Garcia-Molina and Salem, "Sagas" (1987)
  * @example
