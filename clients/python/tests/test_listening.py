@@ -249,4 +249,4 @@ def test_survives_a_malicious_unauthenticated_request(fields):
 @pytest.mark.parametrize("file", ["clients/python/pyproject.toml", "examples/thriftpy/requirements.txt"])
 def test_excludes_thriftpy_versions_that_a_malicious_request_can_crash(file):
     [wanted] = re.findall(r"thriftpy2([<>=~][^\s\"]*)", (ROOT / file).read_text())
-    assert list(SpecifierSet(wanted).filter(["0.5.3", "0.7.0", "0.7.1", "0.7.2"])) == ["0.7.2"]
+    assert list(SpecifierSet(wanted).filter(["0.5.3", "0.7.0", "0.7.1", "0.7.2", "0.7.3"])) == ["0.7.3"]

@@ -13,13 +13,17 @@ export default function setup(): void {
   const python = join(venv, process.platform === 'win32' ? 'Scripts' : 'bin', 'python')
   const requirements = join(root, 'clients/python/requirements-test.txt')
 
+  const version = execFileSync(base, ['--version'], { encoding: 'utf8' }).trim()
+  const minor = Number(/^Python 3\.(\d+)/.exec(version)?.[1] ?? 0)
+  if (minor < 14) throw new Error(`${base} is ${version || 'too old'}; set PYTHON to Python 3.14 or later`)
+
   const stamp = join(venv, 'installed.txt')
-  const wanted = `${base}\n${readFileSync(requirements, 'utf8')}`
+  const wanted = `${base}\n${version}\n${readFileSync(requirements, 'utf8')}`
   if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== wanted) {
     const install = ['-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', requirements]
     execFileSync(base, ['-m', 'venv', '--clear', venv], { stdio: 'inherit' })
     execFileSync(python, install, { stdio: 'inherit' })
-    // The requirements pin no release. If a test fails after a new one, the log must show which releases it had.
+    // The requirements allow newer releases. If a test fails after a new one, the log must show which releases it had.
     const releases = execFileSync(python, ['-m', 'pip', 'freeze'], { encoding: 'utf8' })
     console.log(`Python libraries: ${releases.trim().split(/\s+/).join(' ')}`)
     writeFileSync(stamp, wanted)
