@@ -2,7 +2,7 @@
 
 import sqlite3
 from contextlib import closing, suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cache
 
 import psycopg
@@ -174,7 +174,7 @@ def test_django_converts_values_and_updates_only_the_given_instance(dishes):
 @on("django-psycopg")
 def test_django_updates_the_same_row_with_the_same_date_as_the_orm(dishes):
     own, versioned = dishes.create(), dishes.create()
-    changes = {"changed_at": datetime(2026, 1, 15, 2, tzinfo=timezone.utc)}
+    changes = {"changed_at": datetime(2026, 1, 15, 2, tzinfo=UTC)}
     with (
         override_settings(TIME_ZONE="America/New_York"),
         transaction.atomic(dishes.db),

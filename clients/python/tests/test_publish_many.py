@@ -1,5 +1,5 @@
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pytest
@@ -17,7 +17,7 @@ def test_writes_the_same_rows_as_publish_in_the_same_order(stack):
         NewEvent("f", {"n": 1.5}, key=7, id="named", subject="ann", headers={"by": TEXT}),
         NewEvent("e", None, key=uuid4()),
         NewEvent("e", 1, key="k", delay_ms=3_600_000),
-        NewEvent("e", 2, key="k", delay_ms=datetime.now(timezone.utc) + timedelta(days=400)),
+        NewEvent("e", 2, key="k", delay_ms=datetime.now(UTC) + timedelta(days=400)),
     ]
     with stack.transaction() as db:
         ids = publish_many(db, "t", iter(events), order="commit")

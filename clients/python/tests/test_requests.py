@@ -4,7 +4,7 @@ import asyncio
 import unittest
 import uuid
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import asyncpg
@@ -47,7 +47,7 @@ def test_stores_total_timeout_ms_and_suggests_it_instead_of_timeout_ms(stack):
 
 
 def test_accepts_a_datetime_as_a_delay_and_treats_the_past_as_no_delay(stack):
-    at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
+    at = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     with stack.transaction() as db:
         start_work(db, "mail", id="future", delay_ms=at)
         start_work(db, "mail", id="past", delay_ms=-5)

@@ -24,7 +24,7 @@ def call(name, method, *arguments):
             client = make_client(service, "127.0.0.1", port_of(name), timeout=60_000)
             with closing(client):
                 return getattr(client, method)(*arguments)
-        except (TTransportException, OSError):
+        except TTransportException, OSError:
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.2)

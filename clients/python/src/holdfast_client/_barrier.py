@@ -7,8 +7,6 @@ also inserts the row of the phase that it reverses (`do` or `try`), marked `!com
 marker, a delayed `do` could take effect after its `compensate` had found nothing to compensate.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable, Mapping
@@ -241,7 +239,7 @@ def sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
         details: dict[str, Any] = json.loads(json.dumps(refusal.details, default=str))
         whole = {"reason": refusal.reason, "message": str(refusal.message), "details": details}
         encode_json("refusal of a step", whole, _REFUSAL_LIMIT_BYTES)
-    except (TypeError, ValueError, RecursionError, InvalidArgumentError):
+    except TypeError, ValueError, RecursionError, InvalidArgumentError:
         logging.getLogger("holdfast").exception(
             "cannot send the details of a refusal; sending it without them"
         )

@@ -1,7 +1,5 @@
 """The calls of `Client` and `AsyncClient`, except for locks."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math
@@ -10,7 +8,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
 from ._checks import TEN_YEARS_MS, as_text, check, is_count, is_name
@@ -22,8 +20,6 @@ from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare, starts_work
 from ._tracing import trace_of_start
 from ._types import Payload
 from .errors import UnavailableError, WorkFailedError, WorkPendingError, WorkStuckError
-
-T = TypeVar("T")
 
 DURATION_MAX_MS = 3_600_000
 _WAIT_MS = 20_000
@@ -236,7 +232,7 @@ class Calls:
             method, self.timeout_ms + arguments.get("waitTimeoutMs", 0), **arguments
         )
 
-    async def retrying(self, deadline: float, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def retrying[T](self, deadline: float, attempt: Callable[[], Awaitable[T]]) -> T:
         """Repeats `attempt` while the server is unavailable and time is left."""
         pause, is_unknown, is_logged = 0.05, False, False
         while True:

@@ -1,11 +1,9 @@
 """Argument validation. Each `is_` function returns True or a description of the problem."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from uuid import UUID
 
 from .errors import InvalidArgumentError
@@ -72,7 +70,7 @@ def is_delay(name: str, value: object) -> bool | str:
     if isinstance(value, datetime):
         if value.utcoffset() is None:
             return f"{name} must be a datetime with a time zone"
-        value = epoch_ms(value) - epoch_ms(datetime.now(timezone.utc))
+        value = epoch_ms(value) - epoch_ms(datetime.now(UTC))
     is_valid = type(value) is int and value <= TEN_YEARS_MS
     return is_valid or f"{name} must be an int or a datetime, at most {TEN_YEARS_MS} ms from now"
 

@@ -1,7 +1,5 @@
 """Stores and hashes values exactly as TypeScript's codec does."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -2,12 +2,10 @@
 coroutine.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from ._coroutines import run_blocking
 from ._database import Database, translated
@@ -19,11 +17,8 @@ from ._turns import take_turn
 from ._types import AsyncConnection, Connection
 from .errors import UnsupportedError
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def blocking(
+def blocking[**P, T](
     logic: Callable[Concatenate[Database, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Connection, P], T]:
     @wraps(logic)
@@ -37,7 +32,7 @@ def blocking(
     return call
 
 
-def awaitable(
+def awaitable[**P, T](
     logic: Callable[Concatenate[Database, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[AsyncConnection, P], Coroutine[Any, Any, T]]:
     @wraps(logic)

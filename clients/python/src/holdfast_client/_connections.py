@@ -1,7 +1,5 @@
 """The connection pool of a client. Each call uses one connection exclusively until its reply arrives."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -11,19 +9,17 @@ import time
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from ._wire import IDL, LIMIT_BYTES, THRIFT, Memory, check_struct, protocol_of
 from .errors import InvalidArgumentError, Outcome, UnavailableError, error_of
-
-T = TypeVar("T")
 
 _IDLE_MAX = 16
 _IDLE_SECONDS = 30  # half of the server's default idle timeout
 _CONNECT_SECONDS = 3  # the connect timeout for each server except the last
 _TRANSPORT_ERRORS = (OSError, EOFError, ValueError, THRIFT.TException)
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class Connections:
@@ -222,7 +218,7 @@ class _AsyncStream:
                 self._writer.transport.abort()
 
 
-_Stream = _BlockingStream | _AsyncStream
+type _Stream = _BlockingStream | _AsyncStream
 
 
 def _no_reply(name: str, errors: dict[Address, BaseException], outcome: Outcome) -> UnavailableError:
@@ -231,10 +227,10 @@ def _no_reply(name: str, errors: dict[Address, BaseException], outcome: Outcome)
     return UnavailableError(message, outcome=outcome)
 
 
-async def _before(deadline: float, work: Awaitable[T]) -> T:
+async def _before[T](deadline: float, work: Awaitable[T]) -> T:
     try:
         return await asyncio.wait_for(work, deadline - time.monotonic())
-    except asyncio.TimeoutError:  # not an OSError in Python 3.10
+    except TimeoutError:  # asyncio's has no message
         raise TimeoutError("timed out") from None
 
 

@@ -4,22 +4,18 @@ All logic is written as coroutines. With a synchronous connection they never sus
 run them to their end without an event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading
 import time
 from collections.abc import Coroutine, Iterator
 from contextlib import AsyncExitStack, contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ._checks import invalid
 
-T = TypeVar("T")
 
-
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as end:

@@ -7,8 +7,6 @@ A handler can use any alias, even outside the call's transaction or without one.
 taken from a pool would otherwise stay with its thread.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Connections of sqlite3, psycopg, psycopg2 and asyncpg, even behind the proxy of a tracer or a pool."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -56,7 +54,7 @@ class Sqlite(_Dbapi):
 
     def has_begun(self) -> bool:
         # With autocommit=False, the driver itself keeps a transaction open at all times.
-        return self.given.in_transaction and getattr(self.given, "autocommit", None) is not False
+        return self.given.in_transaction and self.given.autocommit is not False
 
     def _is_autocommit(self) -> bool:
         return is_sqlite_autocommit(self.given)
@@ -199,7 +197,7 @@ def _has_pipeline() -> bool:
 
 
 def is_sqlite_autocommit(connection: Any) -> bool:
-    # The attribute `autocommit` exists only in Python 3.12 and later.
+    # aiosqlite's connection has no `autocommit`, and sqlite3's default is LEGACY_TRANSACTION_CONTROL.
     mode = getattr(connection, "autocommit", None)
     return mode if isinstance(mode, bool) else connection.isolation_level is None
 

@@ -5,8 +5,6 @@ members of groups, so a tracker such as Sentry can group it. It lacks the values
 URLs, headers and the environment, and the variables of the frames, which a tracker would send too.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -74,12 +72,12 @@ def log_failure(level: int, error: BaseException, message: str, *args: object) -
 
 
 def _headlines(copy: BaseException) -> Iterator[str]:
-    members = getattr(copy, "exceptions", ())
-    if not members:
+    if isinstance(copy, BaseExceptionGroup):
+        for member in copy.exceptions:
+            yield from _headlines(member)
+    else:
         first_line, _, _ = str(copy).partition("\n")
         yield f"{type(copy).__name__}: {first_line}"
-    for member in members:
-        yield from _headlines(member)
 
 
 def _copy_with_causes(error: BaseException) -> BaseException:
@@ -89,12 +87,13 @@ def _copy_with_causes(error: BaseException) -> BaseException:
     def copy_of(original: Any) -> BaseException:
         if id(original) not in copies:
             kind = _stand_in(type(original))
-            if hasattr(kind, "exceptions"):
+            copy: BaseException
+            if issubclass(kind, BaseExceptionGroup):
                 copy = kind(_cleaned(original.message), [copy_of(one) for one in original.exceptions])
             else:
                 copy = kind(_cleaned(original))
             if isinstance(notes := getattr(original, "__notes__", None), list):
-                vars(copy)["__notes__"] = [_cleaned(note) for note in notes]
+                copy.__notes__ = [_cleaned(note) for note in notes]
             copies[id(original)] = copy.with_traceback(_without_variables(original.__traceback__))
             originals.append(original)
         return copies[id(original)]
@@ -110,11 +109,8 @@ def _copy_with_causes(error: BaseException) -> BaseException:
 
 
 def _stand_in(kind: type) -> type[BaseException]:
-    """Creates an exception class with the same name as `kind`.
-
-    Exception groups are recognized by name, because on Python 3.10 they come from a backport.
-    """
-    base = next((one for one in kind.__mro__ if one.__name__ == "BaseExceptionGroup"), Exception)
+    """Creates an exception class with the same name as `kind`."""
+    base = BaseExceptionGroup if issubclass(kind, BaseExceptionGroup) else Exception
     return type(kind.__name__, (base,), {"__module__": kind.__module__, "__qualname__": kind.__qualname__})
 
 

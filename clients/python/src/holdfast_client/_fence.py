@@ -1,7 +1,5 @@
 """Rejects the writes of a lock's former holder."""
 
-from __future__ import annotations
-
 from ._checks import check, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
 from ._fence_row import FencedLock, store_token

@@ -1,7 +1,5 @@
 """Stores a fencing token. src/primitives/fence/fence-statements.ts describes the row."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from .errors import StaleFenceError

@@ -1,7 +1,5 @@
 """Serves a `Service` over HTTP: `POST …/steps/ACTION` and `POST …/events`."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping
@@ -16,7 +14,7 @@ from ._database import DEFAULT_SCHEMA
 from ._inbox import Event
 from ._json import write_json
 from ._outcomes import Evidence
-from ._service import BaseService, Db, R, Token, invalid_call, read_call, read_json, step_span
+from ._service import BaseService, Token, invalid_call, read_call, read_json, step_span
 from ._tracing import read_trace
 from .errors import HoldfastError, StepRefusedError, UnauthorizedError
 
@@ -42,7 +40,7 @@ class Response(NamedTuple):
     body: bytes
 
 
-class _HttpService(BaseService[Db, R]):
+class _HttpService[Db, R](BaseService[Db, R]):
     async def asgi(
         self,
         scope: Mapping[str, Any],
@@ -99,7 +97,7 @@ class _HttpService(BaseService[Db, R]):
             return _failure(self._outcomes.for_caller(error, evidence))
 
 
-class Service(_HttpService[Db, object]):
+class Service[Db](_HttpService[Db, object]):
     """The steps and event handlers that `holdfast serve` and sagas call. Thread-safe.
 
     `connect()` returns a context manager with the connection for one call, as `pool.connection` and a
@@ -155,7 +153,7 @@ class Service(_HttpService[Db, object]):
         return [response.body]
 
 
-class AsyncService(_HttpService[Db, Awaitable[object]]):
+class AsyncService[Db](_HttpService[Db, Awaitable[object]]):
     """Like the synchronous `Service`, for `async_sessionmaker`, psycopg's async pool and asyncpg's pool."""
 
     _is_async = True

@@ -1,7 +1,5 @@
 """Handles an event once, however often it is delivered."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
@@ -59,7 +57,7 @@ class Event:
         """Reads the body of a broker's message, as JSON text or parsed. Raises InvalidEventError."""
         try:
             body = json.loads(payload) if isinstance(payload, (str, bytes)) else payload
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             body = None
         if not isinstance(body, dict) or not isinstance(body.get("type"), str) or "data" not in body:
             raise InvalidEventError("the payload must be an object with type and data")

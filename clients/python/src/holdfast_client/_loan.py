@@ -14,8 +14,6 @@ cursor, statement or session that it derives from it.
 The recall waits for the statements in flight, and rolls back the nested transactions that are still open.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress

@@ -1,7 +1,5 @@
 """Locks as context managers and decorators."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
@@ -13,16 +11,13 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from ._calls import DURATION_MAX_MS, Calls, ms_until
 from ._checks import check, is_count, is_name
 from ._coroutines import finish, run_blocking
 from ._until_commit import current_work
 from .errors import HoldfastError, LockLostError, LockNotAcquiredError, Outcome
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _log = logging.getLogger("holdfast")
 # A safety margin. The client treats a lock as lost when only this fraction of its TTL remains.
@@ -175,7 +170,7 @@ class LockGuard(_Guard):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         run_blocking(self._exit(threading.get_ident(), kind is not None))
 
-    def __call__(self, work: Callable[P, T]) -> Callable[P, T]:
+    def __call__[**P, T](self, work: Callable[P, T]) -> Callable[P, T]:
         check("lock", not inspect.iscoroutinefunction(work) or "an async function needs AsyncClient.lock")
         _refuse_generator(work)
 
@@ -194,7 +189,7 @@ class AsyncLockGuard(_Guard):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         await self._exit(asyncio.current_task(), kind is not None)
 
-    def __call__(self, work: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    def __call__[**P, T](self, work: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         _refuse_generator(work)
 
         @wraps(work)

@@ -1,7 +1,5 @@
 """Checks and encodes the events that the application publishes."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import uuid

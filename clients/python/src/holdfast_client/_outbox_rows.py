@@ -1,7 +1,5 @@
 """Writes messages into the tables that Holdfast's relay reads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import struct

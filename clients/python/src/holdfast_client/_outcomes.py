@@ -3,8 +3,6 @@
 The rules are those of outage.ts in TypeScript, and the build generates their lists in errors.json.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Such a write, usually through a global session, is not rolled back if the functi
 it. Reads and other engines are not affected, and neither are tasks that write after the function has ended.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Checks the schema version. The build generates tables.json from the migrations in TypeScript."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ Only `begin_nested` restores a session's objects after a rollback to a savepoint
 commit. Each function here takes the synchronous `Session`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from importlib import import_module

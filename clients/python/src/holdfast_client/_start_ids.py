@@ -7,8 +7,6 @@ is `submit` in a database that is not the store of `holdfast serve`. The work it
 there, so the record reserves the id until it expires.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Any
@@ -98,7 +96,7 @@ def _contradicts(given: Any, stored: Any) -> bool:
     if isinstance(given, dict):
         return any(_contradicts(given[key], stored[key]) for key in given.keys() & stored.keys())
     if isinstance(given, list):
-        return len(given) != len(stored) or any(map(_contradicts, given, stored))
+        return len(given) != len(stored) or any(map(_contradicts, given, stored, strict=True))
     return bool(given != stored)
 
 

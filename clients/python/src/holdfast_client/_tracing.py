@@ -4,8 +4,6 @@ OpenTelemetry is used only if the application has imported it. Without it, a han
 still passes on the trace that it has received, so that the services before and after it stay connected.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
@@ -16,7 +14,7 @@ from typing import Literal
 
 from .errors import HoldfastError
 
-Trace = Mapping[str, str]
+type Trace = Mapping[str, str]
 """The headers of W3C Trace Context and Baggage."""
 
 _HEADERS = ("traceparent", "tracestate", "baggage")
@@ -40,7 +38,7 @@ def trace_in(headers: Mapping[str, object]) -> Trace:
 def decode_trace(text: str | None) -> Trace:
     try:
         return trace_in(json.loads(text or "{}"))
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         return {}
 
 

@@ -15,8 +15,6 @@ asynchronous library therefore reports its statements to `statement`. Threads do
 marks a task as inside, so synchronous libraries do not report.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -94,7 +92,7 @@ class _Queue:
             try:
                 # The wait needs a limit, because the call that has its turn may be waiting for this one.
                 await asyncio.wait_for(self._lock.acquire(), _WAIT_SECONDS if must_wait else None)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 raise TransactionStateError(
                     f"other calls have used the connection for {_WAIT_SECONDS} s"
                 ) from None

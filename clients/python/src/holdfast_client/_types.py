@@ -1,11 +1,9 @@
 """Structural types, so that type checkers know the connections although no driver is a dependency."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping, Sequence
 from datetime import date, time
 from decimal import Decimal
-from typing import Any, ClassVar, Protocol, TypeAlias
+from typing import Any, ClassVar, Protocol
 from uuid import UUID
 
 
@@ -15,9 +13,9 @@ class _TypedDict(Protocol):
     __required_keys__: ClassVar[frozenset[str]]
 
 
-Json: TypeAlias = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | _TypedDict | None
+type Json = bool | int | float | str | Sequence[Json] | Mapping[str, Json] | _TypedDict | None
 
-Payload: TypeAlias = Json | UUID | Decimal | date | time | Sequence["Payload"] | Mapping[str, "Payload"]
+type Payload = Json | UUID | Decimal | date | time | Sequence[Payload] | Mapping[str, Payload]
 """A value for another service, which receives a UUID, a Decimal, a date or a time as a string."""
 
 
@@ -44,8 +42,8 @@ class _Asyncpg(Protocol):
     def is_in_transaction(self) -> Any: ...
 
 
-Connection: TypeAlias = _Commits | _Cursor | _Proxy
+type Connection = _Commits | _Cursor | _Proxy
 """Django's `connection`, SQLAlchemy's `Session` or `Connection`, or one of psycopg, psycopg2 or sqlite3."""
 
-AsyncConnection: TypeAlias = _CommitsAsync | _Asyncpg | _Proxy
+type AsyncConnection = _CommitsAsync | _Asyncpg | _Proxy
 """SQLAlchemy's `AsyncSession` or `AsyncConnection`, or an asynchronous connection of psycopg or asyncpg."""

@@ -11,8 +11,6 @@ SQLite needs neither, because the transaction already has the write lock. Above 
 not refresh the snapshot, and PostgreSQL itself prevents lost updates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import threading

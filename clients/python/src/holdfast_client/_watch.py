@@ -4,8 +4,6 @@ None of these libraries has a public hook around its statements, so each functio
 the given object, once. Outside `once` and `handle`, the replacement changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from contextvars import ContextVar

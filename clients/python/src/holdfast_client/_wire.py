@@ -1,7 +1,5 @@
 """Thrift messages in memory. Types are `Any`, because thriftpy2 builds them at run time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

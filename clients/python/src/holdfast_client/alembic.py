@@ -1,7 +1,5 @@
 """Holdfast's tables in a project that Alembic migrates."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from . import migrate

@@ -1,12 +1,10 @@
 """The client of `holdfast serve`: distributed transactions, locks, leader election and ids."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Callable, Coroutine, Sequence
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from ._calls import DURATION_MAX_MS, Calls, DecodedId, Work
 from ._checks import check, is_count, is_name, is_token
@@ -16,9 +14,6 @@ from ._locks import AsyncLockGuard, Lock, LockGuard
 from ._starts import Retry, Step, Tcc
 
 __all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Retry", "Step", "Tcc", "Work"]
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class _BaseClient:
@@ -53,7 +48,7 @@ class _BaseClient:
         self._calls.connections.close()
 
 
-def _blocking(
+def _blocking[**P, T](
     logic: Callable[Concatenate[Calls, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[_BaseClient, P], T]:
     @wraps(logic)
@@ -63,7 +58,7 @@ def _blocking(
     return method
 
 
-def _awaitable(
+def _awaitable[**P, T](
     logic: Callable[Concatenate[Calls, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[_BaseClient, P], Coroutine[Any, Any, T]]:
     @wraps(logic)

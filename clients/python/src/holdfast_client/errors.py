@@ -1,7 +1,5 @@
 """One exception class for each kind of failure. `code` and `outcome` are the same as in TypeScript."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal
 

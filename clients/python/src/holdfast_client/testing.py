@@ -1,7 +1,5 @@
 """Lets a test assert what was published. Do not run a worker, because it would empty the outbox."""
 
-from __future__ import annotations
-
 import json
 
 from ._connect import awaitable, blocking

@@ -1,7 +1,5 @@
 """Adds the steps and event handlers of a `Service` to the ThriftPy server that you already have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Optimistic locking, which Django does not have."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
