@@ -1,9 +1,7 @@
 // Installs the benchmark dependencies if needed, builds Holdfast, and runs a benchmark.
-// It uses Node 24, because the compared libraries need a newer version than Holdfast does.
 import { spawnSync } from 'node:child_process'
 import { statSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { tsImport } from 'tsx/esm/api'
 
 if (process.argv[2] === 'plots') {
   await import('./plots.mjs')
@@ -18,10 +16,7 @@ if (changedAt('node_modules/.package-lock.json') < changedAt('package-lock.json'
   run('npm', ['ci', '--no-fund', '--no-audit'], here, quiet)
 run('npm', ['run', '--silent', 'build', '--', '--if-stale'], `${here}..`, quiet)
 if (process.argv[2] === 'types') run('npx', ['tsc', '-p', 'bench'], `${here}..`, 'inherit')
-else {
-  const { nodeBinary } = await tsImport('../test/support/node-binary.ts', import.meta.url)
-  run(nodeBinary('24'), [`${here}main.ts`, ...process.argv.slice(2)], process.cwd(), 'inherit')
-}
+else run(process.execPath, [`${here}main.ts`, ...process.argv.slice(2)], process.cwd(), 'inherit')
 
 function run(command, args, cwd, stdio) {
   const { status, error } = spawnSync(command, args, { cwd, stdio })

@@ -56,11 +56,11 @@ await build({
   packages: 'external',
   format: 'esm',
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26',
   sourcemap: true,
   plugins: [embedStudio, joinMainEntry],
 })
-// Node 22 and 24 parse the nearest package.json again for each import of a dependency, and ours lists many dependencies.
+// Node parses the nearest package.json again for each import of a dependency, and ours lists many dependencies.
 writeFileSync(join(root, 'dist', CHUNKS, 'package.json'), '{ "type": "module", "sideEffects": false }\n')
 removeBareImports()
 writeEntryDeclarations()

@@ -46,7 +46,7 @@ await build({
   plugins: [keepImports],
   format: 'cjs',
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   define: { 'import.meta.url': 'importMetaUrl' },
   banner: { js: `'use strict'; const importMetaUrl = require('node:url').pathToFileURL(__filename).href;` },
 })

@@ -85,7 +85,7 @@ const RULES = [
   },
   {
     pattern: /\bAbortSignal\s*\.\s*any\(/g,
-    reason: 'AbortSignal.any leaks on Node 20; use linkSignals',
+    reason: 'AbortSignal.any cannot be unlinked; use linkSignals',
     // The one file calls it once, to find out how the runtime reads a signal.
     isExempt: (path) => !path.startsWith(PRODUCTION) || path.endsWith('/watched-signal.ts'),
   },

@@ -16,7 +16,7 @@ const EXAMPLES = {
   locks: ['out/examples/locks/main.js', 'a paused lock holder or leader, with and without fencing'],
   ids: ['out/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
   shards: ['out/examples/shards/main.js', 'a shop sharded across two databases'],
-  thriftpy: ['out/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python 3.10)'],
+  thriftpy: ['out/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python)'],
   studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
   nestjs: ['scripts/apps/main.ts', 'a NestJS application with Prisma', 'nestjs'],
   fastify: ['scripts/apps/main.ts', 'a Fastify application with Drizzle', 'fastify'],

@@ -16,11 +16,6 @@ if (needsNamespace) {
   const { prepareNamespace } = await tsImport('../test/system/network/namespace.ts', import.meta.url)
   prepareNamespace()
 }
-let node = process.execPath
-if (/--project[= ](libraries|bundled|network)\b/.test(args.join(' '))) {
-  // Some of these libraries need a newer Node than Holdfast does.
-  const { nodeBinary } = await tsImport('../test/support/node-binary.ts', import.meta.url)
-  node = nodeBinary('24')
-}
+const node = process.execPath
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', ...projects, ...args]
 process.exit(needsNamespace ? run('unshare', ['--net', node, ...vitest]) : run(node, vitest))

@@ -10,10 +10,6 @@ on:
         description: Run every suite, with `.ci/run --all`
         type: boolean
         default: false
-      node:
-        description: The major version of Node for the suites
-        type: number
-        default: 20
 
 permissions:
   contents: read
@@ -40,7 +36,7 @@ jobs:
       matrix:
         step: ${{ fromJSON(needs.list-steps.outputs.steps) }}
     container:
-      image: node:${{ inputs.node || 20 }}-bookworm
+      image: node:26-bookworm
       # The cluster and network tests create network namespaces. The init process reaps the processes that tests kill.
       options: --privileged --init --shm-size 1g
     steps:
@@ -64,7 +60,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
@@ -75,16 +71,13 @@ jobs:
       - run: .ci/run --since ${{ github.event.pull_request.base.sha }}
 
   # The README's commands with nothing but Node: as an ordinary user, without .git, and in an awkward path.
-  newer-node:
+  only-node:
     runs-on: ubuntu-latest
     timeout-minutes: 20
-    strategy:
-      matrix:
-        node: [22, 24, 26]
     steps:
       - uses: actions/checkout@v5
       - run: >-
-          git archive HEAD | docker run -i --init --shm-size 1g -u node -w /home/node node:${{ matrix.node }}-slim
+          git archive HEAD | docker run -i --init --shm-size 1g -u node -w /home/node node:26-slim
           sh -c 'mkdir "my café" && cd "my café" && tar x && npm ci && npm start && npm test'
 
   other-platforms:
@@ -100,7 +93,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm start
       - run: npm test

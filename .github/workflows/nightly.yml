@@ -15,14 +15,13 @@ jobs:
     uses: ./.github/workflows/ci.yml
     with:
       all: true
-      node: 24
 
   # Fails if a new release of a library has changed a member that a guard needs.
   latest-libraries:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
@@ -33,7 +32,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5
@@ -47,7 +46,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       # This starts the three nodes, waits until they answer, and joins them.
       - run: docker compose --profile citus run --rm citus-setup
       - run: .ci/run citus topologies
@@ -61,7 +60,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --shm-size 1g
     steps:
       - uses: actions/checkout@v5

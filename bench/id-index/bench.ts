@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-// @ts-expect-error: the project has the types of Node 20, but benchmarks run on Node 24
 import { DatabaseSync } from 'node:sqlite'
 import { feistel, multiplicative, type Permutation } from 'holdfast/id'
 import { v4, v7 } from 'uuid'

@@ -57,7 +57,7 @@ export const byHand: Open = async ({ url, slots, connections, kinds, writes }, w
   }
 
   async function runTurns(): Promise<never> {
-    for (let jobs: Claimed[] = [], outputs: (string | null)[] = []; ; ) {
+    for (let jobs: Claimed[] = [], outputs: (string | null)[] = []; ;) {
       const values = [
         jobs.map(({ id }) => id),
         jobs.map(({ epoch }) => epoch),

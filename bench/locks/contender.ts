@@ -18,7 +18,7 @@ process.on('disconnect', () => process.exit())
 process.on('message', async ({ system, durationMs }: Order) => {
   const implementation = implementations.find((one) => one.system === system)
   const holds: Hold[] = []
-  for (const endMs = nowMs() + durationMs; implementation !== undefined && nowMs() < endMs; ) {
+  for (const endMs = nowMs() + durationMs; implementation !== undefined && nowMs() < endMs;) {
     const askedAtMs = nowMs()
     await implementation.hold('contended', async () => {
       const fromMs = nowMs()

@@ -59,7 +59,7 @@ async function openHoldfast(): Promise<Member> {
     },
     async count(edition) {
       let count = 0
-      for (let after: string | undefined = ''; after !== undefined; ) {
+      for (let after: string | undefined = ''; after !== undefined;) {
         const page: Awaited<ReturnType<typeof replica.list<'order'>>> = await replica.list('order', {
           after,
           limit: 1_000,

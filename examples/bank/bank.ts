@@ -1,10 +1,10 @@
 /** Access to one account in a real database, both through Holdfast and through the plain driver. */
 
+import { DatabaseSync } from 'node:sqlite'
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 
 export type Address =
-  | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly url: string }
+  { readonly kind: 'sqlite'; readonly path: string } | { readonly kind: 'postgres'; readonly url: string }
 
 export const TABLE = 'holdfast_example_account'
 
@@ -51,24 +51,15 @@ export async function removeAccount({ hf }: Bank): Promise<void> {
 }
 
 /** The members of `node:sqlite` and `libsql` that this example uses. */
-interface SqliteFile {
-  readonly inTransaction?: boolean
-  readonly isTransaction?: boolean
-  exec(text: string): unknown
-  prepare(text: string): { all(): unknown[] }
-  close(): unknown
-}
-
 async function openSqlite(path: string): Promise<Bank> {
-  const open = await loadSqlite()
   const hf = holdfast(`sqlite:${path}`)
   await hf.transaction((tx) => tx.query('select 1')) // the first connection switches the file to WAL
-  const handles: SqliteFile[] = []
+  const handles: DatabaseSync[] = []
   return {
     kind: 'sqlite',
     hf,
     async connect() {
-      const db = open(path)
+      const db = new DatabaseSync(path)
       handles.push(db)
       // Most applications set a busy timeout. `begin` disables it for the duration of a transaction.
       const enableBusyTimeout = (): void => void db.exec('pragma busy_timeout = 5000')
@@ -96,7 +87,7 @@ async function openSqlite(path: string): Promise<Bank> {
           enableBusyTimeout()
         },
         rollback: async () => {
-          if (db.inTransaction ?? db.isTransaction) db.exec('rollback')
+          if (db.isTransaction) db.exec('rollback')
           enableBusyTimeout()
         },
       }
@@ -137,17 +128,4 @@ async function openPostgres(url: string, clients: number): Promise<Bank> {
       await Promise.all([hf.close(), rawPool.end()])
     },
   }
-}
-
-/** Loads `node:sqlite` (Node 22.13 and later), or `libsql` as a fallback. A process must not mix the two. */
-async function loadSqlite(): Promise<(path: string) => SqliteFile> {
-  const { emitWarning } = process
-  process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
-  const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
-    | { readonly DatabaseSync: new (path: string) => SqliteFile }
-    | undefined
-  process.emitWarning = emitWarning
-  if (builtin !== undefined) return (path) => new builtin.DatabaseSync(path)
-  const { default: Database } = await import('libsql')
-  return (path) => new Database(path) as SqliteFile
 }

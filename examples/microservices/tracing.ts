@@ -3,7 +3,7 @@ import { parse } from 'node:path'
 import * as api from '@opentelemetry/api'
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
 import { W3CTraceContextPropagator } from '@opentelemetry/core'
-import { BasicTracerProvider, type SpanProcessor } from '@opentelemetry/sdk-trace-base'
+import { type SpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { instrument } from 'holdfast/opentelemetry'
 
 const service = parse(process.argv[1] ?? '').name
@@ -18,5 +18,5 @@ const toFile: SpanProcessor = {
 
 api.context.setGlobalContextManager(new AsyncLocalStorageContextManager())
 api.propagation.setGlobalPropagator(new W3CTraceContextPropagator())
-api.trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [toFile] }))
+api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [toFile] }))
 instrument(api)

@@ -50,9 +50,7 @@ const CronSchema = v.object({
 
 /** A schedule runs a transaction, or starts a definition, such as a job, with the tick as its input. */
 export type CronWork<Tx> =
-  | ((tx: Tx, tick: Date) => unknown)
-  | JobDefinition<Tx, Date, unknown>
-  | SagaDefinition<Tx, Date, unknown>
+  ((tx: Tx, tick: Date) => unknown) | JobDefinition<Tx, Date, unknown> | SagaDefinition<Tx, Date, unknown>
 
 export function defineCron<Tx>(
   owner: Internals,

@@ -8,6 +8,7 @@ import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { CONSUMER_RETRY } from '../messaging/inbox/retry-policy.ts'
 import type { OwnTransaction } from '../store/store.ts'
 import { type RetryPolicy, retryPolicy } from '../work/attempts/retry-policy.ts'
+import type { SignalSchemas } from '../work/definition/definition.ts'
 import type { JobHandle, StartedHandle } from '../work/definition/handles.ts'
 import type { JobContext, JobWork } from '../work/definition/job-context.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
@@ -416,5 +417,6 @@ export function defineJob<Tx, Input, Output, Given, Progress>(
   checkArguments('hf.job', isName('the name', name, 150), isFunction('the work', work))
   const { timeoutMs, retry, onFailure, ...limits } = resolveOptions('hf.job', JobSchema, options)
   const code = { work: work as JobWork['work'], timeoutMs, retry, onFailure }
-  return createDefinition(owner, { name, kind: 'job', code, options: limits })
+  const definition = { name, kind: 'job', code, options: limits } as const
+  return createDefinition<Tx, Stored<Output>, SignalSchemas, Stored<Progress>>(owner, definition)
 }

@@ -8,7 +8,7 @@ import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import { SqliteEngine, type SqliteOptions } from '../store/sqlite/sqlite-engine.ts'
 import type { OwnTransaction } from '../store/store.ts'
 import { requireDriver } from './drivers/require-driver.ts'
-import { requireSqliteDriver, sqliteDriver } from './drivers/sqlite-library.ts'
+import { sqliteDriver } from './drivers/sqlite-library.ts'
 import {
   assembleHoldfast,
   type Holdfast,
@@ -31,15 +31,15 @@ export function holdfast(): Holdfast<OwnTransaction>
  * transaction, with `query`, `execute` and the `sql` tag. If you use a library, import `holdfast` from its
  * entry point instead, such as `holdfast/drizzle`.
  *
- * The connection string is `postgres://…` (needs the package `pg`) or `sqlite:FILE` (needs Node 22.13, or the package
- * `libsql`). Connections open on first use.
+ * The connection string is `postgres://…` (needs the package `pg`) or `sqlite:FILE`.
+ * Connections open on first use.
  *
  * Two SQLite libraries in one process lose commits if they open the same file. If your process has loaded exactly one of
  * `libsql`, `better-sqlite3` and `node:sqlite` before the first connection, Holdfast therefore uses that one. If
  * your own code opens the file too, it is safer to pass your connection to `holdfast/sqlite`.
  *
  * @throws CONFIG_INVALID if the connection string is undefined, so that an unset variable never selects a local file
- * @throws UNSUPPORTED with the install line if the driver is missing
+ * @throws UNSUPPORTED with the install line if `pg` is missing
  * @example
  * ```ts
  * const hf = holdfast(process.env.DATABASE_URL)
@@ -78,7 +78,6 @@ function onSqlite(
   settings: Omit<SqliteOptions, 'open'>,
   options: v.InferOutput<typeof HoldfastOptions>,
 ): Holdfast<OwnTransaction> {
-  requireSqliteDriver()
   const open = () => new (sqliteDriver())(path)
   return assembleHoldfast<OwnTransaction>(new SqliteEngine({ ...settings, open }), options)
 }

@@ -238,5 +238,5 @@ export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchem
     options: resolveOptions('hf.saga', WorkSchema, options),
     code: code as never,
   } as const
-  return createDefinition(owner, definition)
+  return createDefinition<Tx, Stored<Output>, Signals, Stored<Progress>>(owner, definition)
 }

@@ -1,6 +1,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { readDatabase } from '../admin/queries/database.ts'
+import { sqliteDriver } from '../api/drivers/sqlite-library.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import {
   type DatabaseAddress,
@@ -28,7 +29,6 @@ import {
 } from './config.ts'
 import { loadDriver } from './load-driver.ts'
 import { readEnvFile } from './read-text.ts'
-import { loadSqlite } from './sqlite-driver.ts'
 import { terminalText } from './terminal-text.ts'
 
 export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
@@ -245,8 +245,7 @@ function openSqlite({ path }: { path: string }, invocation: Invocation, create: 
     )
   }
   if (existsSync(path) && !statSync(path).isFile()) throw usageError(`${path} is not a file`)
-  const open = loadSqlite()
-  const store = createStore(new SqliteEngine({ open: () => open(path) }))
+  const store = createStore(new SqliteEngine({ open: () => new (sqliteDriver())(path) }))
   return { kind: 'sqlite', store, path, label: `sqlite:${path}` }
 }
 

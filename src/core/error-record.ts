@@ -210,7 +210,7 @@ function statusOf(error: Thrown, message: string): string | undefined {
   return field?.toString() ?? named?.[1] ?? STATUS_IN_TEXT.exec(message)?.[1]
 }
 
-/** Loads `node:http` only when it is needed. Since Node 22, importing that module also loads undici and HTTP/2. */
+/** Loads `node:http` only when it is needed, because importing that module also loads undici and HTTP/2. */
 function reasonPhraseOf(status: string): string | undefined {
   return globalThis.process?.getBuiltinModule?.('node:http')?.STATUS_CODES?.[status]
 }

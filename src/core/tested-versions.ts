@@ -69,7 +69,7 @@ export function installedVersionOf(name: string): string | undefined {
   const own: string | undefined = import.meta.url
   if (fs === undefined || !own?.startsWith('file:')) return undefined
   // Turbopack would mistake `new URL('.', own)` for the import of a file, and fail the build.
-  for (let folder = new URL(own.slice(0, own.lastIndexOf('/') + 1)); ; ) {
+  for (let folder = new URL(own.slice(0, own.lastIndexOf('/') + 1)); ;) {
     try {
       return JSON.parse(fs.readFileSync(new URL(`node_modules/${name}/package.json`, folder), 'utf8')).version
     } catch {

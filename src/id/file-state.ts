@@ -195,7 +195,7 @@ function otherSlot(file: number): 0 | 1 {
 }
 
 function writeAll(file: number, bytes: Buffer, position: number): void {
-  for (let done = 0; done < bytes.length; )
+  for (let done = 0; done < bytes.length;)
     done += writeSync(file, bytes, done, bytes.length - done, position + done)
 }
 

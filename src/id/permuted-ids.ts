@@ -137,7 +137,7 @@ export class PermutedIds implements IdGenerator {
       isCount('ids.length', ids?.length, 0, FILL_MAX),
     )
     const halves = new Uint32Array(ids.buffer, ids.byteOffset, ids.length * 2)
-    for (let done = 0; done < ids.length; ) {
+    for (let done = 0; done < ids.length;) {
       while (!this.#hasBlock()) await this.#awaitBlock('ids.fill', ids.length - done)
       this.#checkHeld()
       done += this.#take(halves, done, ids.length - done)

@@ -65,7 +65,7 @@ export class NotificationListener {
   async #run(): Promise<void> {
     const { clock, onBroken } = this.#options
     const { signal } = this.#halt
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       try {
         await this.#listenOnce(() => {
           failures = 0

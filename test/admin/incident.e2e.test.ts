@@ -127,7 +127,7 @@ describe.each(storeKinds)('the admin API during an incident, on %s', (kind) => {
     ]) {
       expect((await admin.find('to ada')).work.map(({ id }) => id)).toEqual(['failed', 'new'])
       const [found, totals] = [[] as string[], [] as unknown[]]
-      for (let after: string | null | undefined; after !== null; ) {
+      for (let after: string | null | undefined; after !== null;) {
         const page = await admin.work({ filter: { search: 'to ada' }, limit: 1, ...(after && { after }) })
         found.push(...(page?.items.map(({ id }) => id) ?? []))
         totals.push(page?.total)

@@ -4,9 +4,9 @@ import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
+import { openSqlite } from '#support/sqlite'
 import { postgres, sqlite } from '#support/store-engines'
 import { inThisRun, storeKinds } from '#support/stores'
-import { loadSqlite } from '../../src/cli/sqlite-driver.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { sql } from '../../src/store/sql/sql.ts'
 import type { Store } from '../../src/store/store.ts'
@@ -25,9 +25,7 @@ describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
       const folder = tempFolder('dead-letters')
       const path = folder.file('shop.db')
       url = `sqlite:${path}`
-      // Use the same SQLite library as the command line, which runs in this process.
-      const open = loadSqlite()
-      store = sqlite({ open: () => open(path) })
+      store = sqlite({ open: () => openSqlite(path) })
       close = async () => {
         await store.close()
         folder.remove()

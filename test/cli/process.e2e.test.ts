@@ -111,15 +111,9 @@ describe('without installed drivers', () => {
     })
   })
 
-  it('uses node:sqlite if available, and otherwise names the package to install', async () => {
+  it('uses node:sqlite', async () => {
     const { code, err } = await run(['migrate', '--store', 'sqlite:x.db'], { file, cwd })
-    const builtin = process.getBuiltinModule?.('node:sqlite' as never) !== undefined
-    if (builtin) expect({ code, err }).toEqual({ code: 0, err: '' })
-    else
-      expect({ code, err }).toEqual({
-        code: 2,
-        err: expect.stringMatching(/^holdfast: no SQLite driver .*npm install libsql.*\n$/),
-      })
+    expect({ code, err }).toEqual({ code: 0, err: '' })
   })
 
   it('still prints help and SQL', async () => {

@@ -112,8 +112,7 @@ describe.skipIf(etcd === undefined)('etcds:// (needs etcd)', () => {
   }
   const listLocks = (url: string) => holdfast(['locks', 'list', '--locks', url])
 
-  const acceptsIpAddresses = Number.parseInt(process.versions.node, 10) < 25
-  it.for(GENUINE.filter(({ host }) => acceptsIpAddresses || host === 'localhost'))(
+  it.for(GENUINE.filter(({ host }) => host === 'localhost'))(
     'lets serve take a lock at $host, and the command line list it',
     async ({ host, certificate }) => {
       const { port, countLogins } = await startEtcd(certificate)

@@ -53,8 +53,8 @@ describe('permutations', () => {
     }
   })
 
-  it('match the reference implementations for random inputs', () => {
-    fc.assert(
+  it('match the reference implementations for random inputs', async () => {
+    await fc.assert(
       fc.property(uint64, (raw) => {
         expect(feistel('public').encode(raw)).toBe(feistelByDefinition(raw))
         expect(multiplicative('public').encode(raw)).toBe(multiplicativeByDefinition(raw))
@@ -62,8 +62,8 @@ describe('permutations', () => {
     )
   })
 
-  it.each(permutations)('%s: decode undoes encode', (_name, permutation) => {
-    fc.assert(
+  it.each(permutations)('%s: decode undoes encode', async (_name, permutation) => {
+    await fc.assert(
       fc.property(uint64, (raw) => {
         expect(permutation.decode(permutation.encode(raw))).toBe(raw)
         expect(permutation.encode(permutation.decode(raw))).toBe(raw)
@@ -71,8 +71,8 @@ describe('permutations', () => {
     )
   })
 
-  it('are reversible for every odd multiplier', () => {
-    fc.assert(
+  it('are reversible for every odd multiplier', async () => {
+    await fc.assert(
       fc.property(odd, uint64, uint64, (multiplier, offset, raw) => {
         const permutation = multiplicative({ multiplier, offset })
         expect(permutation.decode(permutation.encode(raw))).toBe(raw)

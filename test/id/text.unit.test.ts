@@ -12,8 +12,8 @@ const ALPHABET = {
 }
 
 describe.each([decimal, base62, crockford32])('$name', (text) => {
-  it('decodes its own output', () => {
-    fc.assert(fc.property(uint64, (id) => text.decode(text.encode(id)) === id))
+  it('decodes its own output', async () => {
+    await fc.assert(fc.property(uint64, (id) => text.decode(text.encode(id)) === id))
   })
   it('rejects wrong lengths, invalid characters and overflow', () => {
     for (const bad of ['', '-1', ' 1', '1 ', '1.5', '1e3', 'é'.repeat(11), '0x10', 'ORD_1', '9'.repeat(21)])
@@ -43,8 +43,8 @@ it('crockford32 accepts lower case, hyphens and look-alike letters', () => {
 
 describe.each([base62, crockford32])('the check digit of $name', (text) => {
   const alphabet = ALPHABET[text.name as 'base62' | 'crockford32']
-  it('detects any single wrong character', () => {
-    fc.assert(
+  it('detects any single wrong character', async () => {
+    await fc.assert(
       fc.property(uint64, (id) => {
         const good = text.encodeChecked(id)
         expect(text.decodeChecked(good)).toBe(id)
@@ -58,10 +58,10 @@ describe.each([base62, crockford32])('the check digit of $name', (text) => {
       { numRuns: 5 },
     )
   })
-  it('detects swapped adjacent characters', () => {
+  it('detects swapped adjacent characters', async () => {
     let exchanged = 0
     let missed = 0
-    fc.assert(
+    await fc.assert(
       fc.property(uint64, (id) => {
         const good = text.encodeChecked(id)
         for (let at = 0; at + 2 < good.length; at++) {
@@ -82,8 +82,8 @@ describe.each([base62, crockford32])('the check digit of $name', (text) => {
 })
 
 describe('readId', () => {
-  it('recognizes the encoding by its length', () => {
-    fc.assert(
+  it('recognizes the encoding by its length', async () => {
+    await fc.assert(
       fc.property(uint64, (id) => {
         for (const prefix of ['', 'ORD_']) {
           expect(readId(prefix + base62.encode(id), 'base62').id).toBe(id)

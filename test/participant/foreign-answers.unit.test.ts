@@ -62,7 +62,7 @@ it("keeps the digits of a large integer in a refusal's details, over HTTP and Th
   const detailsJson = `{"id":4611686018427387905,"limit":${2 ** 62}}`
   const body = `{"error":{"code":"STEP_REFUSED","reason":"taken","details":${detailsJson}}}`
   const server = createServer((socket) =>
-    socket.once('data', (request) => {
+    socket.once('data', (request: Buffer) => {
       const header = { ...decodeThriftMessage(request), kind: KIND.reply }
       const refused = { reason: 'taken', detailsJson }
       socket.end(inTransport(encodeThriftMessage(header, holdfastStep.reply, { refused }), 'buffered'))
@@ -81,7 +81,7 @@ it("keeps the digits of a large integer in a refusal's details, over HTTP and Th
 
 it('does not fail a call because the Thrift server has closed a pooled connection', async () => {
   const server = createServer((socket) =>
-    socket.once('data', (request) => {
+    socket.once('data', (request: Buffer) => {
       const header = { ...decodeThriftMessage(request), kind: KIND.reply }
       const reply = encodeThriftMessage(header, holdfastStep.reply, {
         success: { resultJson: '1', repeated: false },
@@ -98,8 +98,8 @@ it('does not fail a call because the Thrift server has closed a pooled connectio
     })
 })
 
-it('memberText extracts the raw text of a top-level property from any JSON object', () => {
-  fc.assert(
+it('memberText extracts the raw text of a top-level property from any JSON object', async () => {
+  await fc.assert(
     fc.property(fc.json(), fc.json(), (other, result) => {
       const json = ` {"a":${other}, "r\\u0065sult" : ${result} ,"z":{"result":${other}}}`
       expect(memberText(json, 'result')).toBe(result)

@@ -143,7 +143,7 @@ export function bundled(path: string): string {
       bundle: true,
       format: 'esm',
       platform: 'node',
-      target: 'node20',
+      target: 'node26',
       packages: 'external',
       alias: { '#support': './test/support' }, // would otherwise count as an external package
       absWorkingDir: root,

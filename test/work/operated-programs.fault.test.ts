@@ -44,7 +44,7 @@ it.for(storeKinds)(
   { timeout: 240_000 + PROGRAMS * 1_500 },
   async (kind) => {
     const situations = new Set<string>()
-    for (let next = 0; next < PROGRAMS; ) {
+    for (let next = 0; next < PROGRAMS;) {
       await using own = await freshHoldfast(kind, { log: silentLog })
       await using other = await freshHoldfast(kind, { log: silentLog })
       for (const { query } of [own, other])

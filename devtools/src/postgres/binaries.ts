@@ -16,8 +16,7 @@ export interface PostgresBinaries {
 }
 
 export type User =
-  | { readonly uid: number; readonly gid: number }
-  | { readonly uid?: undefined; readonly gid?: undefined }
+  { readonly uid: number; readonly gid: number } | { readonly uid?: undefined; readonly gid?: undefined }
 
 const OLDEST_VERSION = 13
 const DEBIAN = '/usr/lib/postgresql'

@@ -10,7 +10,7 @@ import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceOptions, raceMatchers, yieldPoint } from '../../src/race/index.ts'
 
 declare module 'vitest' {
-  interface Matchers<T> {
+  interface Matchers<R, T> {
     toBeSerializable(options?: RaceOptions): Promise<void>
   }
 }

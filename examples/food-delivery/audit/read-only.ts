@@ -1,3 +1,5 @@
+import { DatabaseSync } from 'node:sqlite'
+
 /** A read-only connection. The audit has its own client so that it shares no code with the services. */
 export interface ReadOnly {
   read<Row>(text: string): Promise<Row[]>
@@ -5,27 +7,14 @@ export interface ReadOnly {
 }
 
 export type DatabaseLocation =
-  | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly url: string }
+  { readonly kind: 'sqlite'; readonly path: string } | { readonly kind: 'postgres'; readonly url: string }
 
 export async function openReadOnly(place: DatabaseLocation): Promise<ReadOnly> {
   return place.kind === 'sqlite' ? openFile(place.path) : openServer(place.url)
 }
 
-interface SqliteHandle {
-  exec(text: string): unknown
-  prepare(text: string): { all(): unknown[] }
-  close(): unknown
-}
-
 async function openFile(path: string): Promise<ReadOnly> {
-  const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
-    | { readonly DatabaseSync: new (path: string) => SqliteHandle }
-    | undefined
-  const name = 'libsql'
-  const Handle =
-    builtin?.DatabaseSync ?? ((await import(name)) as { default: new (path: string) => SqliteHandle }).default
-  const db = new Handle(path)
+  const db = new DatabaseSync(path)
   db.exec('pragma busy_timeout = 2000')
   db.exec('pragma query_only = on')
   return {

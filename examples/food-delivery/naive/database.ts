@@ -1,5 +1,6 @@
+import { DatabaseSync, type SQLInputValue } from 'node:sqlite'
 import { setImmediate as turn } from 'node:timers/promises'
-import { type DatabaseAddress, loadSqlite, openPgPool } from '../shared/database.ts'
+import { type DatabaseAddress, openPgPool } from '../shared/database.ts'
 import type { NaiveContext } from './context.ts'
 
 /**
@@ -27,7 +28,7 @@ export async function openNaiveDatabase(
 type Run = (text: string, values: readonly unknown[]) => Promise<unknown[]>
 
 async function openSqlite(path: string): Promise<Run> {
-  const db = (await loadSqlite())(path)
+  const db = new DatabaseSync(path)
   for (const pragma of ['busy_timeout = 5000', 'journal_mode = wal', 'synchronous = normal'])
     db.exec(`pragma ${pragma}`)
   const prepared = new Map<string, ReturnType<typeof db.prepare>>()
@@ -37,8 +38,8 @@ async function openSqlite(path: string): Promise<Run> {
       statement = db.prepare(text)
       prepared.set(text, statement)
     }
-    if (/^\s*select/i.test(text)) return statement.all(...values)
-    statement.run(...values)
+    if (/^\s*select/i.test(text)) return statement.all(...(values as SQLInputValue[]))
+    statement.run(...(values as SQLInputValue[]))
     return []
   }
 }

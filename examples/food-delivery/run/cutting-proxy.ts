@@ -33,7 +33,7 @@ export async function startCuttingProxy(
       })
     }
     let answered = true
-    client.on('data', (chunk) => {
+    client.on('data', (chunk: Buffer) => {
       const lost = chunk.includes(COMMIT) ? losesCommit() : undefined
       if (lost === 'before') client.destroy()
       else {

@@ -2,7 +2,8 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type DatabaseAddress, loadSqlite, openPgPool } from '../shared/database.ts'
+import { DatabaseSync } from 'node:sqlite'
+import { type DatabaseAddress, openPgPool } from '../shared/database.ts'
 import { SERVICES, type ServiceName } from '../shared/domain.ts'
 import { createTables } from '../shared/schema.ts'
 import type { Workload } from './workload.ts'
@@ -96,7 +97,7 @@ async function fill(address: DatabaseAddress, service: ServiceName, workload: Wo
     await onServer(address.url, async (query) => void (await query(statements.join(';\n'))))
     return
   }
-  const db = (await loadSqlite())(address.path)
+  const db = new DatabaseSync(address.path)
   db.exec('pragma journal_mode = wal')
   db.exec(`begin; ${statements.join(';\n')}; commit`)
   db.close()

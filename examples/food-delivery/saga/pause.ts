@@ -1,7 +1,8 @@
+import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Parent } from '../process/program.ts'
 import type { ServiceCommand, ServiceMessage } from '../service.ts'
-import { type DatabaseAddress, loadSqlite } from '../shared/database.ts'
+import type { DatabaseAddress } from '../shared/database.ts'
 import { chance } from '../shared/random.ts'
 
 const ORDERS_PER_PAUSE = 250
@@ -59,8 +60,9 @@ export function pauser(
  * prevent the other process from taking over. Resolves after SIGCONT.
  */
 async function stopBetweenTransactions(addresses: readonly DatabaseAddress[]): Promise<void> {
-  const open = await loadSqlite()
-  const files = addresses.flatMap((address) => (address.kind === 'sqlite' ? open(address.path) : []))
+  const files = addresses.flatMap((address) =>
+    address.kind === 'sqlite' ? new DatabaseSync(address.path) : [],
+  )
   try {
     for (const file of files) file.exec('pragma busy_timeout = 0')
     for (;;) {

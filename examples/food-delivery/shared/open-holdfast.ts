@@ -1,5 +1,5 @@
 import { type Holdfast, type HoldfastOptions, holdfast, type OwnTransaction } from 'holdfast'
-import { type DatabaseAddress, loadSqlite } from './database.ts'
+import type { DatabaseAddress } from './database.ts'
 import { prepareTables } from './prepare.ts'
 
 /** The demo has no database library, so `tx` is Holdfast's own transaction. */
@@ -7,7 +7,6 @@ export type Hf = Holdfast<OwnTransaction>
 
 /** Connects to a database, and creates Holdfast's tables in it. */
 export async function openHoldfast(address: DatabaseAddress, options: HoldfastOptions = {}): Promise<Hf> {
-  if (address.kind === 'sqlite') await loadSqlite() // Holdfast uses the library that is loaded
   const hf =
     address.kind === 'postgres'
       ? holdfast(address.url, { ...options, maxConnections: 12 })

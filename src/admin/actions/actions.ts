@@ -136,7 +136,7 @@ export async function runAction(
     ids.push(...listed)
     unlisted += changed.length - listed.length
   }
-  for (let progress = START; ; ) {
+  for (let progress = START; ;) {
     const batch = await nextBatch(targets, selection, progress)
     if (id === undefined) report(idsOf(batch.items))
     else {

@@ -9,8 +9,7 @@ export type { WorkState, WorkWait }
 export type WorkType = 'job' | 'saga' | 'schedule'
 
 export type WorkAction =
-  | `work.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'abandon' | 'purge'}`
-  | 'sagas.signal'
+  `work.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'abandon' | 'purge'}` | 'sagas.signal'
 
 export interface WorkSelection {
   /** The ids of the items. Default: any. */

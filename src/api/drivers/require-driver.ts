@@ -15,18 +15,6 @@ export function requireDriver<Driver>(name: string, need: string): Driver {
       cause = error
     }
   }
-  const entry = name === 'pg' ? 'holdfast/pg' : 'holdfast/sqlite'
-  const reason = `${need}: run "npm install ${name}". In a bundle, import the driver yourself and use ${entry}`
+  const reason = `${need}: run "npm install ${name}". In a bundle, import the driver yourself and use holdfast/${name}`
   throw new HoldfastError('UNSUPPORTED', { reason }, { cause })
-}
-
-/** Returns whether `requireDriver` would find the driver, without loading it. */
-export function isInstalled(name: string): boolean {
-  return origins().some((from) => {
-    try {
-      return Boolean(createRequire(from).resolve(name))
-    } catch {
-      return false
-    }
-  })
 }

@@ -10,7 +10,6 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { types } from 'node:util'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { isInstalled, requireDriver } from './require-driver.ts'
 
 type SqliteDriver = new (path: string) => SqliteDatabaseLike
 
@@ -19,10 +18,7 @@ const BUILTIN = 'node:sqlite'
 const LIBRARY_FOLDER = /^.*[\\/]node_modules[\\/](?:libsql|better-sqlite3|sqlite3)(?=[\\/].*(?<!\.json)$)/
 const CHOICE = 'holdfast.sqliteLibrary'
 
-/**
- * Returns the driver of this process. The first call chooses it.
- * @throws UNSUPPORTED with the install line if there is none
- */
+/** Returns the driver of this process. The first call chooses it. */
 export function sqliteDriver(): SqliteDriver {
   // Other copies of Holdfast see this value too, and so do the threads that start later.
   const threads = process.getBuiltinModule('node:worker_threads')
@@ -32,18 +28,9 @@ export function sqliteDriver(): SqliteDriver {
   return driver
 }
 
-/**
- * Reports a missing driver early. If Holdfast has a default, this loads nothing, because the application may still load its own.
- * @throws UNSUPPORTED with the install line
- */
-export function requireSqliteDriver(): void {
-  if (!isInstalled(BUILTIN) && !isInstalled('libsql')) sqliteDriver()
-}
-
 function chooseLibrary(): string {
   const [only, ...others] = loadedLibraries()
-  if (only !== undefined && others.length === 0 && isUsable(only)) return only
-  return process.getBuiltinModule(BUILTIN) === undefined ? 'libsql' : BUILTIN
+  return only !== undefined && others.length === 0 && isUsable(only) ? only : BUILTIN
 }
 
 /** The interface of `sqlite3` does not fit, and better-sqlite3 only loads its binary for the first connection. */
@@ -57,9 +44,8 @@ function isUsable(library: string): boolean {
 }
 
 function loadLibrary(library: string): SqliteDriver {
-  if (library === BUILTIN)
-    return (process.getBuiltinModule(BUILTIN) as { DatabaseSync: SqliteDriver }).DatabaseSync
-  return requireDriver(library, `SQLite on Node ${process.versions.node} needs the package libsql`)
+  if (library === BUILTIN) return process.getBuiltinModule(BUILTIN).DatabaseSync
+  return createRequire(join(process.cwd(), 'package.json'))(library)
 }
 
 /** Returns `node:sqlite` and the folders of the others. Each copy of a package is a library of its own. */

@@ -38,7 +38,7 @@ export const findCommand: Command = {
 async function search(admin: Admin, key: string): Promise<Report> {
   const found = await admin.find(key)
   const events: RetainedEvent[] = []
-  for (let page = await admin.events({ key }); page !== null; ) {
+  for (let page = await admin.events({ key }); page !== null;) {
     events.push(...page.items)
     page =
       page.next === null || events.length >= EVENTS_MAX ? null : await admin.events({ key, after: page.next })

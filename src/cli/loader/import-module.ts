@@ -15,19 +15,9 @@ import { registerTsx } from './register-tsx.ts'
 export async function importModule(file: string): Promise<Record<string, unknown>> {
   const path = resolve(file)
   if (!existsSync(path)) throw usageError(`there is no file ${path}`)
-  if (/\.[cm]?ts$/.test(path)) await registerTypeScript(path)
+  // Node only strips types. The project's `tsx`, if there is one, also supports enums, decorators and CommonJS.
+  if (/\.[cm]?ts$/.test(path)) await registerTsx(path)
   return importFile(path)
-}
-
-/**
- * Enables TypeScript imports. Prefers the project's `tsx`, which supports enums, decorators and CommonJS. If
- * `tsx` is not installed, relies on the type stripping of Node 22.18 and later.
- */
-async function registerTypeScript(path: string): Promise<void> {
-  if ((await registerTsx(path)) || (process.features as { typescript?: unknown }).typescript) return
-  throw unsupported(
-    `this Node (${process.version}) does not run TypeScript: run "npm install --save-dev tsx", or use Node 22.18 or later`,
-  )
 }
 
 /** Imports the file. If Node's type stripping is not enough to run it, the error recommends `tsx`. */

@@ -10,16 +10,16 @@ interface TsxManifest {
 }
 
 /**
- * Lets this thread import TypeScript, using the `tsx` of the project that contains `path`. Returns false if
- * `tsx` is not installed. Every thread must call this function: before Node 22, a worker thread inherits
- * neither its parent's loader hooks nor `--import tsx`.
+ * Lets this thread import TypeScript, using the `tsx` of the project that contains `path`. Does nothing if
+ * `tsx` is not installed. Every thread must call this function, because a worker thread does not inherit the
+ * loader hooks that its parent has registered.
  */
-export async function registerTsx(path: string): Promise<boolean> {
+export async function registerTsx(path: string): Promise<void> {
   let manifest: string
   try {
     manifest = createRequire(path).resolve('tsx/package.json')
   } catch {
-    return false
+    return
   }
   // Import the ES module build of tsx. Its CommonJS build searches for the loader in the wrong folder.
   const { exports } = JSON.parse(readFileSync(manifest, 'utf8')) as TsxManifest
@@ -30,5 +30,4 @@ export async function registerTsx(path: string): Promise<boolean> {
     register()
   }
   registerDecorators()
-  return true
 }

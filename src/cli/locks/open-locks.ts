@@ -105,10 +105,9 @@ async function openEtcd(
   { hosts, login, tls }: Ensemble,
   options: { prefix?: string },
 ): Promise<OpenedEngine> {
-  // gRPC sends the host as the TLS server name, for which Node 25 no longer accepts an IP address.
+  // gRPC sends the host as the TLS server name, for which Node does not accept an IP address.
   const hasIpAddress = hosts.some((host) => /^(\[|[\d.]+:)/.test(host))
-  if (tls && hasIpAddress && Number.parseInt(process.versions.node, 10) >= 25)
-    throw usageError('since Node 25, etcds:// needs host names instead of IP addresses')
+  if (tls && hasIpAddress) throw usageError('etcds:// needs host names instead of IP addresses')
   const { Etcd3 } = await loadDriver<{ Etcd3: new (options: object) => EtcdLike & { close(): void } }>(
     'etcd3',
     'etcd',

@@ -18,7 +18,7 @@ const EMPTY = emptyResource()
 /**
  * A resource keeps the context in which it was created. That context is empty unless this module is first
  * loaded during a request. Node has no public way to leave all contexts, so this function also clears the
- * properties in which Node 20 to 24 keep them.
+ * properties in which Node keeps them, with or without `--no-async-context-frame`.
  */
 function emptyResource(): AsyncResource {
   const resource = new AsyncResource('holdfast')

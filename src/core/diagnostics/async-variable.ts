@@ -1,6 +1,6 @@
 /**
- * On Node 20 and 22, each active AsyncLocalStorage slows down every promise in the process, including the
- * application's. All of Holdfast's context variables therefore share a single AsyncLocalStorage.
+ * Each `run` of an AsyncLocalStorage, including the application's, copies a map with the values of all others. All
+ * of Holdfast's context variables therefore share a single AsyncLocalStorage.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 

@@ -15,8 +15,8 @@ export interface LinkedSignal {
  * Creates a signal that aborts as soon as one of `sources` does. The sources keep it in memory, so call `unlink`
  * or `abort` when the work has ended, unless the sources end with that work.
  *
- * Use this instead of `AbortSignal.any`, which cannot be undone. On Node 20, each of its calls leaves a reference
- * in every source, and its result is never collected while it has a listener.
+ * Use this instead of `AbortSignal.any`, which cannot be undone: its result is not collected while it has a
+ * listener and one of its sources lives.
  */
 export function linkSignals(...sources: readonly (AbortSignal | undefined)[]): LinkedSignal {
   const controller = new AbortController()

@@ -6,12 +6,7 @@ export interface Deferred<T> {
 
 /** Like `Promise.withResolvers`, but a rejection is never reported as unhandled. */
 export function deferred<T>(): Deferred<T> {
-  let resolve!: (value: T) => void
-  let reject!: (reason: unknown) => void
-  const promise = new Promise<T>((res, rej) => {
-    resolve = res
-    reject = rej
-  })
-  promise.catch(() => {})
-  return { promise, resolve, reject }
+  const result = Promise.withResolvers<T>()
+  result.promise.catch(() => {})
+  return result
 }

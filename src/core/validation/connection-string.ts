@@ -5,8 +5,7 @@ const HOST = /^(?:\[[^\]]*\]|[^:]*)(?::\d*)?$/
 const POSTGRES_HOST_LIST = /^postgres(?:ql)?:\/\/(?:[^/?#]*@)?[^/?#@,]*,[^/?#@]*(?:[/?#][^@]*)?$/i
 
 export type DatabaseAddress =
-  | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly url: string }
+  { readonly kind: 'sqlite'; readonly path: string } | { readonly kind: 'postgres'; readonly url: string }
 
 /** Returns the database that a connection string names, or undefined if it is neither `postgres://…` nor `sqlite:FILE`. */
 export function parseConnectionString(text: string): DatabaseAddress | undefined {

@@ -19,12 +19,19 @@ interface RetrySchemaOptions<More> {
   readonly more?: More
 }
 
+type Given = { [Name in keyof RetryOptions]?: number | undefined }
+type Resolved<More extends v.ObjectEntries> = RetryOptions & v.InferOutput<v.ObjectSchema<More, undefined>>
+type RetrySchema<More extends v.ObjectEntries> = v.OptionalSchema<
+  v.GenericSchema<Given, Resolved<More>>,
+  Given
+>
+
 /** Returns the schema of a `retry` option. */
 export function retryOption<More extends v.ObjectEntries = Record<never, never>>({
   defaults,
   attemptsLimit,
   more,
-}: RetrySchemaOptions<More>) {
+}: RetrySchemaOptions<More>): RetrySchema<More> {
   const entries = {
     maxAttempts: v.optional(count(1, attemptsLimit), defaults.maxAttempts),
     initialDelayMs: v.optional(durationMs()),
@@ -42,7 +49,5 @@ export function retryOption<More extends v.ObjectEntries = Record<never, never>>
     ),
     {},
   )
-  type Given = { [Name in keyof RetryOptions]?: number | undefined }
-  type Resolved = RetryOptions & v.InferOutput<v.ObjectSchema<More, undefined>>
-  return schema as unknown as v.OptionalSchema<v.GenericSchema<Given, Resolved>, Given>
+  return schema as unknown as RetrySchema<More>
 }

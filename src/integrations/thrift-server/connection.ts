@@ -44,7 +44,7 @@ export class ServerConnection {
     this.#socket = socket
     this.#service = service
     this.#session = new ThriftSession(service, socket.remoteAddress)
-    socket.on('data', (chunk) => this.#receive(chunk))
+    socket.on('data', (chunk: Buffer) => this.#receive(chunk))
     for (const event of ['error', 'end', 'close']) socket.on(event, () => this.destroy())
     this.done = this.#serve()
   }

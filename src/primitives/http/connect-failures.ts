@@ -64,8 +64,8 @@ function subscribe(): void {
 }
 
 /**
- * Records a TLS alert directly from the socket. Before Node 26, `fetch` reports only the error that follows
- * the alert, "other side closed".
+ * Records a TLS alert directly from the socket. The `fetch` of older undici versions reports only the
+ * error that follows the alert, "other side closed".
  */
 function watch(socket: Socket): Connection {
   const connection: Connection = {}

@@ -31,8 +31,7 @@ import { withDot } from '../crdt/version-vector.ts'
 
 /** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
 type StoredVersion =
-  | { readonly at: string; readonly value: unknown }
-  | { readonly at: string; readonly deleted: true }
+  { readonly at: string; readonly value: unknown } | { readonly at: string; readonly deleted: true }
 
 /** The current versions of a record, with its version vector. */
 export type RecordState = MultiValue<StoredVersion>

@@ -8,7 +8,7 @@ export interface SqliteDatabaseLike {
   close(): unknown
   /** True while a transaction is open. Only better-sqlite3 and libsql have this field. */
   readonly inTransaction?: boolean
-  /** True while a transaction is open. Only node:sqlite has this field, since Node 22.16. */
+  /** True while a transaction is open. Only node:sqlite has this field. */
   readonly isTransaction?: boolean
 }
 
@@ -19,7 +19,7 @@ export interface SqliteStatementLike {
   run(...values: any[]): { changes: number | bigint }
   /** better-sqlite3 and libsql: true if the statement returns rows. */
   readonly reader?: boolean
-  columns?(): unknown[]
+  columns(): unknown[]
   /** Makes better-sqlite3 and libsql return integers as bigint. */
   safeIntegers?(on: boolean): unknown
   /** Makes node:sqlite return integers as bigint. */
@@ -27,15 +27,5 @@ export interface SqliteStatementLike {
 }
 
 export function inTransaction(db: SqliteDatabaseLike): boolean {
-  const reported = db.inTransaction ?? db.isTransaction
-  if (reported !== undefined) return reported
-  // Before Node 22.16, node:sqlite does not report whether a transaction is open. Test it by sending BEGIN,
-  // which acquires no lock and fails inside a transaction.
-  try {
-    db.exec('begin')
-  } catch {
-    return true
-  }
-  db.exec('rollback')
-  return false
+  return (db.inTransaction ?? db.isTransaction) === true
 }

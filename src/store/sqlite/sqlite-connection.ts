@@ -1,6 +1,5 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, StatementResult } from '../engine/engine.ts'
-import { returnsRows } from '../sql/control.ts'
 import type { SqlValue } from '../sql/sql.ts'
 import type { Row } from '../store.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
@@ -61,10 +60,10 @@ export class SqliteConnection {
     const known = this.#prepared.get(text)
     if (known !== undefined) return known
     const statement = this.db.prepare(text)
-    const reads = hasResultRows(statement, text)
+    const reads = hasResultRows(statement)
     // Read integers as bigint. Otherwise some drivers round 2^53 + 1 to 2^53.
     if (reads) statement.safeIntegers?.(true)
-    // Writes need it too: Node 26 otherwise throws after a write if the last inserted row id exceeds 2^53.
+    // Writes need it too: node:sqlite otherwise throws after a write if the last inserted row id exceeds 2^53.
     statement.setReadBigInts?.(true)
     const prepared = { statement, reads }
     if (this.#prepared.size >= STATEMENTS_MAX)
@@ -79,11 +78,8 @@ interface Prepared {
   readonly reads: boolean
 }
 
-function hasResultRows(statement: SqliteStatementLike, text: string): boolean {
-  if (statement.reader !== undefined) return statement.reader
-  if (statement.columns !== undefined) return statement.columns().length > 0
-  // Before Node 22.16, node:sqlite has neither `reader` nor `columns`.
-  return returnsRows(text, 'sqlite')
+function hasResultRows(statement: SqliteStatementLike): boolean {
+  return statement.reader ?? statement.columns().length > 0
 }
 
 /** Passes the values as one array if possible. libsql mistakes a lone null or blob for named parameters. */

@@ -194,7 +194,9 @@ export interface TwoPhaseStepOptions<Txs, Result, Name extends string = string>
 /** The part of an `hf.saga` object that a parent saga needs to run it as a child. */
 export interface ChildSaga<Input, Output> {
   readonly [WORK]?: { readonly owner: { readonly store: Store }; readonly definition?: ResolvedDefinition }
-  start(tx: never, input: Input): Promise<{ result(): Promise<Output> }>
+  start(tx: never, input: Input): unknown
+  // `Output` is not inferred from `start`, because TypeScript 7.1 sometimes gives up on a promise inside a promise.
+  get(...given: never[]): { result(): Promise<Output> }
 }
 
 export interface ChildOptions<Input, Output>

@@ -24,8 +24,7 @@ import { hashValue } from '../rows/value.ts'
 type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
 
 type BranchOutcome =
-  | { readonly ok: true; readonly value: unknown }
-  | { readonly ok: false; readonly error: unknown }
+  { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly error: unknown }
 
 /** Runs all branches. If a branch fails, aborts the other branches and throws its error. */
 export function callAll(

@@ -81,7 +81,7 @@ export async function startDueRuns(store: Store, definition: ResolvedDefinition,
     order by next_at_ms
     limit ${sql.raw(String(BATCH_MAX))}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-  for (let count = BATCH_MAX; count === BATCH_MAX; )
+  for (let count = BATCH_MAX; count === BATCH_MAX;)
     count = await store.transaction(
       async (tx) => advanceAll(tx, definition, await tx.query<StoredStart>(lock), pass),
       {

@@ -71,7 +71,7 @@ export async function startRequested(
 ): Promise<void> {
   const failures = new Map<string, unknown>()
   const heldBack: string[] = []
-  for (let hasMore = true; hasMore && heldBack.length < HELD_BACK_MAX; ) {
+  for (let hasMore = true; hasMore && heldBack.length < HELD_BACK_MAX;) {
     const isHeldBack = route.source.dialect.isOneOf(sql`request_id`, 'text', heldBack)
     const requests = await readRequests(route.source, sql`name = ${definition.name} and not (${isHeldBack})`)
     const starts = await Promise.all(requests.map((request) => prepare(route.target, definition, request)))

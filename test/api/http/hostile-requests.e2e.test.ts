@@ -138,7 +138,7 @@ const requests = fc.record(
 describe.each(Object.keys(HOSTS) as (keyof typeof HOSTS)[])('hostile HTTP requests on %s', (host) => {
   it.each(LISTENERS)('no request makes the %s handler reject', async (listener) => {
     const { send, calls, settled } = await serve(host, listener)
-    for (const request of fc.sample(requests, 100)) await send(request)
+    for (const request of await fc.sample(requests, { numRuns: 100 })) await send(request)
     await settled()
     expect(calls.begun).toBeGreaterThan(30)
     expect(calls.rejections).toEqual([])

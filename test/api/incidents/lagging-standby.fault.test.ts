@@ -189,7 +189,7 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
         await failOver()
         if (lease === 'loses') await until(() => endLeases(hf).then(() => true))
         await makeDue()
-        await expect.poll(job.state).toBe('running') // the same worker has claimed it again, with the same epoch
+        await expect.poll(() => job.state()).toBe('running') // the same worker has claimed it again, with the same epoch
         indexing.open()
 
         expect(await job.result()).toBe('kept')
@@ -472,7 +472,7 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
         )
         const decided = pauseAt('work.turn')
         await hf.transaction((tx) => order.cancel(tx))
-        await expect.poll(order.state).toBe('compensating')
+        await expect.poll(() => order.state()).toBe('compensating')
         await lag()
         decided.open()
         await undoing.reached
@@ -502,7 +502,7 @@ describe.for(storeKinds)('after %s has lost commits', (kind) => {
       await fetching.reached
       const decided = pauseAt('work.turn')
       await order.cancel()
-      await expect.poll(order.state).toBe('compensating')
+      await expect.poll(() => order.state()).toBe('compensating')
       await lag()
       const polled = pauseAt('work.events') // the parent reads its child's state before it gets the signal
       fetching.open()
@@ -658,7 +658,7 @@ describe('on PostgreSQL', () => {
       await failOver()
       responding.open()
 
-      await expect.poll(order.state).toBe(lost === 'the compensation' ? 'failed' : 'completed')
+      await expect.poll(() => order.state()).toBe(lost === 'the compensation' ? 'failed' : 'completed')
       expect(await effects()).toEqual(lost === 'the compensation' ? ['hold', 'release'] : ['hold'])
     },
   )

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import * as api from '@opentelemetry/api'
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { instrument } from 'holdfast/opentelemetry'
 import { createMetrics } from 'holdfast/prometheus'
 import { expect, it, onTestFinished } from 'vitest'
@@ -27,7 +27,7 @@ const textOf = (value: unknown) =>
 function recordSpans() {
   const exporter = new InMemorySpanExporter()
   api.trace.setGlobalTracerProvider(
-    new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
+    new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }),
   )
   const instrumentation = instrument(api)
   onTestFinished(() => {

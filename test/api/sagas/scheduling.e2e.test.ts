@@ -162,7 +162,7 @@ describe('on PostgreSQL', () => {
       }
       reserved.resolve()
       if (action === 'signal' || action === 'cancel') for (const id of ids) await order.get(id).result()
-      for (const end = performance.now() + 400; performance.now() < end; )
+      for (const end = performance.now() + 400; performance.now() < end;)
         expect(await other.run(undefined)).toBe('done')
       committed.resolve()
       await Promise.all(pending)

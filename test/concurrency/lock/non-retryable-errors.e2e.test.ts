@@ -65,7 +65,7 @@ describe('acquire on PostgreSQL', () => {
 })
 
 describeWith(installed('redis-server'), 'acquire on Redis', () => {
-  function connect(url: string, options: RedisOptions = {}): Redis {
+  function connect(url: string, options: Omit<RedisOptions, 'replyMapping'> = {}): Redis {
     const client = new Redis(url, options).on('error', () => {})
     onTestFinished(() => client.disconnect())
     return client

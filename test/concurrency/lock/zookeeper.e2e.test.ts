@@ -149,7 +149,7 @@ async function proxyTo(url: string, answer: (bytes: Buffer, near: Socket) => voi
       })
     }
     near.pipe(far)
-    far.on('data', (bytes) => answer(bytes, near))
+    far.on('data', (bytes: Buffer) => answer(bytes, near))
   })
   await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
   const { port: at } = proxy.address() as { port: number }

@@ -102,7 +102,7 @@ async function keepSubscribed(
     await subscription.close()
     if (!isLost) return
     subscription = undefined
-    for (const endMs = performance.now() + WAIT_MS; subscription === undefined && !signal.aborted; ) {
+    for (const endMs = performance.now() + WAIT_MS; subscription === undefined && !signal.aborted;) {
       try {
         subscription = await subscribe()
       } catch (error) {

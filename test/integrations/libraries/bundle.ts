@@ -16,7 +16,7 @@ export async function bundled<Exports>(contents: string): Promise<Exports> {
     ...MINIFIED,
     stdin,
     format: 'cjs',
-    target: 'node20',
+    target: 'node26',
     write: false,
     tsconfig: `${ROOT}tsconfig.json`,
   })

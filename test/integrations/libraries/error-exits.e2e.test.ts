@@ -4,7 +4,7 @@
  */
 import { inspect } from 'node:util'
 import * as api from '@opentelemetry/api'
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { HoldfastError, type Logger, silentLog, sql } from 'holdfast'
 import { createAdmin, createStudio } from 'holdfast/admin'
 import { sagaStep, toNodeHandler } from 'holdfast/http'
@@ -31,7 +31,7 @@ const SECRETS = new RegExp([NUMBER, TEXT, PASSWORD].join('|'))
 
 const spans = new InMemorySpanExporter()
 api.trace.setGlobalTracerProvider(
-  new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }),
+  new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }),
 )
 afterAll(() => api.trace.disable())
 

@@ -5,11 +5,11 @@ import { W3CTraceContextPropagator } from '@opentelemetry/core'
 import { PgInstrumentation } from '@opentelemetry/instrumentation-pg'
 import { MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
 import {
-  BasicTracerProvider,
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base'
+  TracerProvider,
+} from '@opentelemetry/sdk-trace'
 import { instrument } from 'holdfast/opentelemetry'
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
@@ -34,11 +34,11 @@ class Reader extends MetricReader {
 }
 
 const exporter = new InMemorySpanExporter()
-const processor = new SimpleSpanProcessor(exporter)
+const processor = new SimpleSpanProcessor({ exporter })
 const reader = new Reader()
 api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
 api.propagation.setGlobalPropagator(new W3CTraceContextPropagator())
-api.trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }))
+api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [processor] }))
 api.metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }))
 const pgInstrumentation = new PgInstrumentation()
 // The instrumentation patches a module when it is required.

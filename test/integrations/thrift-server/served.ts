@@ -46,7 +46,7 @@ export function frameOf<Args>({ name, args }: Method<Args, unknown>, value: NoIn
 export async function rawSocket({ port }: { port: number }, ...sent: Buffer[]) {
   const socket = connect(port, '127.0.0.1').on('error', () => {})
   const chunks: Buffer[] = []
-  socket.on('data', (chunk) => chunks.push(chunk))
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk))
   const closed = new Promise<string>((resolve) =>
     socket.on('close', () => resolve(Buffer.concat(chunks).toString())),
   )

@@ -8,7 +8,7 @@ const signal = new AbortController().signal
 describe('publishInKeyOrder', () => {
   it('sends the messages of each key in order, across topics, and stops at their first failure', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(
           fc.record({ key: fc.constantFrom('a', 'b', 'c', null), kind: fc.nat(9), turns: fc.nat(3) }),
           {

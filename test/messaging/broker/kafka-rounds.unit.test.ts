@@ -5,10 +5,10 @@ import { type RoundEntry, Rounds } from '../../../src/messaging/broker/kafka/rou
 const REFUSED = { kind: 'rejected', error: 'no' } as const
 const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]
 
-it('stores the messages of each key in order and without gaps, whichever batches fail', () => {
+it('stores the messages of each key in order and without gaps, whichever batches fail', async () => {
   const message = fc.tuple(fc.constantFrom('a', 'b', null), fc.constantFrom('t', 'u', 't', ''), fc.nat(1))
   const replies = fc.array(fc.constantFrom('store', 'refuse', 'isolate', 'none'))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(message), replies, (given, script) => {
       const entries = given.map(([key, topic, size]): RoundEntry => {
         const record = { topic, partition: 0, key: null, value: VALUES[size] as Buffer, headers: new Map() }

@@ -16,9 +16,9 @@ const name = fc.oneof(
 )
 
 describe('the names that adapters use on the broker', () => {
-  it('differ between topics and groups', () => {
+  it('differ between topics and groups', async () => {
     const pair = fc.tuple(name, name)
-    fc.assert(
+    await fc.assert(
       fc.property(pair, pair, ([t1, g1], [t2, g2]) => {
         expect(defaultQueue(t1, g1) === defaultQueue(t2, g2)).toBe(t1 === t2 && g1 === g2)
         expect(streamName(t1) === streamName(t2)).toBe(t1 === t2)
@@ -41,8 +41,8 @@ describe('the names that adapters use on the broker', () => {
     ).toBe(count)
   })
 
-  it('fit the limits of the servers', () => {
-    fc.assert(
+  it('fit the limits of the servers', async () => {
+    await fc.assert(
       fc.property(name, name, (topic, group) => {
         expect(Buffer.byteLength(defaultQueue(topic, group))).toBeLessThanOrEqual(255)
         expect(streamName(topic)).toMatch(/^[^\s.*>/\\]{1,255}$/)

@@ -15,8 +15,8 @@ const bytes = fc.option(
 )
 const name = fc.constantFrom('a', 'b', '', '1', 'a\0', '__proto__', 'holdfast-record', 'holdfast-routing-key')
 
-it('stores any record as text, and restores its exact bytes', () => {
-  fc.assert(
+it('stores any record as text, and restores its exact bytes', async () => {
+  await fc.assert(
     fc.property(bytes, bytes, fc.array(fc.tuple(name, bytes)), (key, value, headers) => {
       const message = toStorableMessage({
         id: 'i',
@@ -34,7 +34,7 @@ it('stores any record as text, and restores its exact bytes', () => {
   )
 })
 
-it('parses large integers exactly, and everything else as JSON.parse does', () => {
+it('parses large integers exactly, and everything else as JSON.parse does', async () => {
   expect(
     parseJsonWithBigints(
       '{"a\\"":[-9007199254740993,9007199254740991,"12345678901234567890",0.12345678901234567890]}',
@@ -44,7 +44,7 @@ it('parses large integers exactly, and everything else as JSON.parse does', () =
   })
   expect(parseJsonWithBigints('{12345678901234567890:1}')).toBeUndefined()
   const large = fc.oneof(fc.jsonValue(), fc.double({ min: 2 ** 52, max: 1e22, noNaN: true }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(large), (value) => {
       const json = JSON.stringify(value)
       expect(parseJsonWithBigints(withExponents(json))).toEqual(JSON.parse(json))

@@ -5,7 +5,7 @@ import { type KeyQueue, KeyQueues } from '../../../src/messaging/inbox/key-queue
 type Owner = { readonly name: string }
 
 describe('KeyQueues', () => {
-  it('runs each item once and in key order, for any sequence of operations', () => {
+  it('runs each item once and in key order, for any sequence of operations', async () => {
     const action = fc.oneof(
       fc.record({ kind: fc.constant('push' as const), key: fc.constantFrom('a', 'b', 'c', null) }),
       fc.record({
@@ -13,7 +13,7 @@ describe('KeyQueues', () => {
         pick: fc.nat(7),
       }),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 200 }), (actions) => {
         const owner: Owner = { name: 'o' }
         const keyQueues = new KeyQueues<{ key: string | null; n: number }, Owner>()

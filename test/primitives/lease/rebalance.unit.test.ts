@@ -83,8 +83,8 @@ describe('nextShare', () => {
     return holders.size === names.length && Math.max(...counts) - Math.min(...counts) <= 1
   }
 
-  it('members with the same snapshot choose different leases, and only free leases', () => {
-    fc.assert(
+  it('members with the same snapshot choose different leases, and only free leases', async () => {
+    await fc.assert(
       fc.property(state, (given) => {
         const s = make(given)
         const taken = s.live.flatMap((me) => stepOf(me, s).acquire)
@@ -96,8 +96,8 @@ describe('nextShare', () => {
     )
   })
 
-  it('reaches a stable balance, whether members act concurrently or in turn', () => {
-    fc.assert(
+  it('reaches a stable balance, whether members act concurrently or in turn', async () => {
+    await fc.assert(
       fc.property(state, fc.boolean(), (given, together) => {
         const s = make(given)
         for (const [name, holder] of s.holders) if (holder === 'dead') s.holders.delete(name)
@@ -118,8 +118,8 @@ describe('nextShare', () => {
     )
   })
 
-  it('releases no more leases than the balance requires', () => {
-    fc.assert(
+  it('releases no more leases than the balance requires', async () => {
+    await fc.assert(
       fc.property(state, (given) => {
         const s = make(given)
         const count = (m: string) => [...s.holders.values()].filter((h) => h === m).length

@@ -4,25 +4,29 @@ import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary
 import { Frames, inTransport } from '../../../src/primitives/thrift/frames.ts'
 import { health, startWork } from '../../../src/primitives/thrift/idl.ts'
 
-it('finds the same frames however the stream is split', () => {
+it('finds the same frames however the stream is split', async () => {
   const bodies = fc.array(fc.uint8Array({ maxLength: 255 }).map((bytes) => Buffer.from(bytes)))
-  fc.assert(
-    fc.property(bodies, fc.infiniteStream(fc.integer({ min: 1, max: 30 })), (sent, sizes) => {
-      let stream = Buffer.concat(sent.flatMap((body) => [Buffer.from([0, 0, 0, body.length]), body]))
-      const frames = new Frames()
-      const found: Buffer[] = []
-      for (const size of sizes) {
-        if (stream.length === 0) break
-        frames.push(stream.subarray(0, size))
-        stream = stream.subarray(size)
-        for (let frame = frames.next(255); frame !== undefined; frame = frames.next(255)) found.push(frame)
-      }
-      expect(found).toEqual(sent)
-    }),
+  await fc.assert(
+    fc.property(
+      bodies,
+      fc.iterator(fc.integer({ min: 1, max: 30 }), { minLength: Infinity }),
+      (sent, sizes) => {
+        let stream = Buffer.concat(sent.flatMap((body) => [Buffer.from([0, 0, 0, body.length]), body]))
+        const frames = new Frames()
+        const found: Buffer[] = []
+        for (const size of sizes) {
+          if (stream.length === 0) break
+          frames.push(stream.subarray(0, size))
+          stream = stream.subarray(size)
+          for (let frame = frames.next(255); frame !== undefined; frame = frames.next(255)) found.push(frame)
+        }
+        expect(found).toEqual(sent)
+      },
+    ),
   )
 })
 
-it('finds buffered and framed messages however the stream is split', () => {
+it('finds buffered and framed messages however the stream is split', async () => {
   const header = { name: 'startWork', kind: KIND.call, sequence: 1 }
   const plain = encodeThriftMessage(header, startWork.args, { name: 'é', id: '' })
   // An unknown field: a map from a string to a list of structs.
@@ -30,7 +34,7 @@ it('finds buffered and framed messages however the stream is split', () => {
   const nested = Buffer.concat([plain.subarray(0, -1), map])
   nested.writeUInt32BE(nested.length - 4)
   const message = fc.tuple(fc.constantFrom(plain, nested), fc.constantFrom('buffered', 'framed'))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(message), fc.integer({ min: 1, max: 90 }), (sent, size) => {
       const stream = Buffer.concat(sent.map(([frame, transport]) => inTransport(frame, transport)))
       const frames = new Frames()

@@ -21,14 +21,14 @@ const stamps: fc.Arbitrary<HlcTimestamp> = fc.record({
 })
 
 describe('hybrid clocks', () => {
-  it('return increasing stamps despite clock jumps and remote stamps', () => {
+  it('return increasing stamps despite clock jumps and remote stamps', async () => {
     const events = fc.oneof(
       fc.record({ jumpToMs: fc.integer({ min: 0, max: 2000 }) }),
       fc.record({
         see: fc.record({ wallMs: fc.integer({ min: 0, max: 2000 }), logical: fc.nat({ max: 9 }) }),
       }),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(events), (list) => {
         let nowMs = 1000
         const clock = createHybridClock({
@@ -123,8 +123,8 @@ describe('a malformed stamp', () => {
 })
 
 describe('stamps', () => {
-  it('keep their order when they are encoded', () => {
-    fc.assert(
+  it('keep their order when they are encoded', async () => {
+    await fc.assert(
       fc.property(stamps, stamps, (a, b) => {
         const [x, y] = [encodeHlcTimestamp(a), encodeHlcTimestamp(b)]
         expect(x < y ? -1 : x > y ? 1 : 0).toBe(compareHlcTimestamps(a, b))

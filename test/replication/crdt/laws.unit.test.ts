@@ -71,8 +71,8 @@ const cases = {
 
 describe('the laws of merging hold for', () => {
   for (const [name, given] of Object.entries(cases))
-    it(name, () => {
-      assertMergeLaws(fc, given as Case<unknown, unknown>, { seed: SEED, numRuns: casesOf(60) })
+    it(name, async () => {
+      await assertMergeLaws(fc, given as Case<unknown, unknown>, { seed: SEED, numRuns: casesOf(60) })
     })
 })
 
@@ -139,8 +139,8 @@ describe('the merge law checker finds', () => {
       /law "(encoding|idempotent)/,
     ],
   ]
-  it.each(wrong)('%s', (_, given, law) => {
-    expect(() => assertMergeLaws(fc, given, { seed: 1, numRuns: 300 })).toThrow(law)
+  it.each(wrong)('%s', async (_, given, law) => {
+    await expect(assertMergeLaws(fc, given, { seed: 1, numRuns: 300 })).rejects.toThrow(law)
   })
 
   it('a broken law in a list of states, without fast-check', () => {

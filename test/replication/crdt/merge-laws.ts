@@ -132,7 +132,7 @@ const RunParameters = v.object({
  * @param options.operations a fast-check generator (arbitrary) of operations. Use few distinct values, so
  *   that operations conflict.
  */
-export function assertMergeLaws<S, Op>(
+export async function assertMergeLaws<S, Op>(
   fc: FastCheckLike,
   options: {
     readonly kind: Mergeable<S>
@@ -140,7 +140,7 @@ export function assertMergeLaws<S, Op>(
     readonly apply: (state: S, replica: string, op: Op) => S
   },
   parameters: { readonly seed?: number; readonly numRuns?: number } = {},
-): void {
+): Promise<void> {
   checkArguments('assertMergeLaws', hasMethods('fc', fc, 'fast-check', 'nat', 'oneof', 'record', 'assert'))
   resolveOptions('assertMergeLaws', Options, options)
   resolveOptions('assertMergeLaws', RunParameters, parameters)
@@ -151,7 +151,7 @@ export function assertMergeLaws<S, Op>(
     fc.record({ from: replica, to: replica }),
   )
   const run = { kind: options.kind, replicas: ['a', 'b', 'c'], apply: options.apply }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps: RunStep<Op>[]) => {
       const broken = brokenMergeRun(run, steps)
       if (broken)

@@ -34,8 +34,8 @@ describe('version vectors', () => {
     expect(compareVectors(vector(a), vector(b))).toBe(order)
   })
 
-  it('merge to the smallest vector that includes both', () => {
-    fc.assert(
+  it('merge to the smallest vector that includes both', async () => {
+    await fc.assert(
       fc.property(vectors, vectors, vectors, (a, b, c) => {
         const merged = mergeVectors(a, b)
         expect(['before', 'equal']).toContain(compareVectors(a, merged))
@@ -59,8 +59,8 @@ describe('version vectors', () => {
     expect(written.size).toBe(8)
   })
 
-  it('survive a JSON round trip, and equal vectors have equal JSON', () => {
-    fc.assert(
+  it('survive a JSON round trip, and equal vectors have equal JSON', async () => {
+    await fc.assert(
       fc.property(vectors, (a) => {
         const text = JSON.stringify(encodeVector(a))
         expect(compareVectors(decodeVector(JSON.parse(text)), a)).toBe('equal')

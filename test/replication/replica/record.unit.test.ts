@@ -50,19 +50,24 @@ const POLICIES = {
 } as const
 
 describe('a record', () => {
-  it.each(Object.entries(POLICIES))('has one value for every merge order, with policy %s', (_, policy) => {
-    fc.assert(
-      fc.property(steps, fc.shuffledSubarray([0, 1, 2], { minLength: 3 }), (all, order) => {
-        const copies = play(all)
-        const meet = (indices: readonly number[]) =>
-          indices.map((i) => copies[i] as RecordState).reduce((a, b) => recordState.merge(a, b))
-        expect(readRecord(meet(order), policy as never)).toEqual(readRecord(meet([0, 1, 2]), policy as never))
-      }),
-    )
-  })
+  it.each(Object.entries(POLICIES))(
+    'has one value for every merge order, with policy %s',
+    async (_, policy) => {
+      await fc.assert(
+        fc.property(steps, fc.shuffledSubarray([0, 1, 2], { minLength: 3 }), (all, order) => {
+          const copies = play(all)
+          const meet = (indices: readonly number[]) =>
+            indices.map((i) => copies[i] as RecordState).reduce((a, b) => recordState.merge(a, b))
+          expect(readRecord(meet(order), policy as never)).toEqual(
+            readRecord(meet([0, 1, 2]), policy as never),
+          )
+        }),
+      )
+    },
+  )
 
-  it('stamps a write later than the writes that it has seen, even with wrong clocks', () => {
-    fc.assert(
+  it('stamps a write later than the writes that it has seen, even with wrong clocks', async () => {
+    await fc.assert(
       fc.property(steps, fc.nat(3), (all, nowMs) => {
         const state = play(all).reduce((a, b) => recordState.merge(a, b))
         const after = writeRecord(state, { replica: 'a', nowMs, value: { json: 'last' }, countFloor: 0 })
@@ -74,8 +79,8 @@ describe('a record', () => {
     )
   })
 
-  it('has the same versions on any two replicas whose causal contexts are equal', () => {
-    fc.assert(
+  it('has the same versions on any two replicas whose causal contexts are equal', async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         const texts = new Map<string, string>()
         for (const copy of play(all)) {
@@ -88,8 +93,10 @@ describe('a record', () => {
     )
   })
 
-  it('has at most one version per member', () => {
-    fc.assert(fc.property(steps, (all) => play(all).every(({ alive }) => alive.length <= REPLICAS.length)))
+  it('has at most one version per member', async () => {
+    await fc.assert(
+      fc.property(steps, (all) => play(all).every(({ alive }) => alive.length <= REPLICAS.length)),
+    )
   })
 
   it('numbers a new write higher than any write that has been pruned', () => {
@@ -104,7 +111,7 @@ describe('a record', () => {
 })
 
 describe('a causal context', () => {
-  it('survives encoding, and is valid only for its own record', () => {
+  it('survives encoding, and is valid only for its own record', async () => {
     const vector = new Map([
       ['a', 2],
       ['ü"\u2028', 9_007_199_254_740_991],
@@ -114,7 +121,7 @@ describe('a causal context', () => {
     expect(text).toMatch(/^[\w.-]+$/)
     expect(decodeContext(RECORD, text)).toEqual(context)
     expect(() => decodeContext({ ...RECORD, key: 'other' }, text)).toThrow(/another record/)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), (made) => {
         expect(() => decodeContext(RECORD, made)).toThrow(
           expect.objectContaining({ code: 'PAYLOAD_INVALID' }),

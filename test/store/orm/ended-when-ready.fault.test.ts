@@ -31,7 +31,7 @@ async function closeWhenReady(
   const gate = net.createServer((client) => {
     const server = net.connect(Number(to.port), to.hostname)
     client.pipe(server)
-    server.on('data', (bytes) => {
+    server.on('data', (bytes: Buffer) => {
       if (ended >= count || !bytes.subarray(-6, -1).equals(READY)) return void client.write(bytes)
       ended++
       client.end(Buffer.concat([bytes, fatalMessage()]))

@@ -99,21 +99,21 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     }
   })
 
-  it('supports a driver without isTransaction and columns (node:sqlite before 22.16)', async () => {
-    const old = make({ open: () => asOldNodeSqlite(openSqlite(path(), driver)) as never })
-    const failed = old.transaction(async (tx) => {
+  it('tells whether a statement returns rows, and whether a transaction is open', async () => {
+    const other = make({ open: () => openSqlite(path(), driver) as never })
+    const failed = other.transaction(async (tx) => {
       await put(tx, 'a')
       throw new Error('undo')
     })
     await expect(failed).rejects.toThrow('undo')
-    expect(await ids(old)).toBe('')
+    expect(await ids(other)).toBe('')
     const from = `with t as (select 'b' as id) `
-    expect(await old.execute(`${from}insert into item select id, 1 from t`)).toBe(1)
-    expect(await old.execute(`insert into item values ('returning', 1)`)).toBe(1)
-    expect(await old.query(`${from}select id from t`)).toEqual([{ id: 'b' }])
-    expect(await old.query(`insert into item values ('c', 1) returning id`)).toEqual([{ id: 'c' }])
-    await expect(join(old, openSqlite(path(), driver), async () => {})).rejects.toThrow(/no transaction/)
-    await old.close()
+    expect(await other.execute(`${from}insert into item select id, 1 from t`)).toBe(1)
+    expect(await other.execute(`insert into item values ('returning', 1)`)).toBe(1)
+    expect(await other.query(`${from}select id from t`)).toEqual([{ id: 'b' }])
+    expect(await other.query(`insert into item values ('c', 1) returning id`)).toEqual([{ id: 'c' }])
+    await expect(join(other, openSqlite(path(), driver), async () => {})).rejects.toThrow(/no transaction/)
+    await other.close()
   })
 
   it('runs the writers of one process in order of arrival', async () => {
@@ -459,20 +459,3 @@ describe('sqlite across processes', () => {
     await store.close()
   })
 })
-
-/** Imitates node:sqlite before Node 22.16, which lacks `isTransaction` and `columns`. */
-function asOldNodeSqlite(db: SqliteDatabaseLike): SqliteDatabaseLike {
-  return {
-    exec: (text) => db.exec(text),
-    close: () => db.close(),
-    prepare: (text) => {
-      const statement = db.prepare(text)
-      const toArguments = (values: unknown[]) => (statement.safeIntegers === undefined ? values : [values])
-      return {
-        all: (...values) => statement.all(...toArguments(values)),
-        run: (...values) => statement.run(...toArguments(values)),
-        setReadBigInts: (on) => (statement.safeIntegers ?? statement.setReadBigInts)?.call(statement, on),
-      }
-    },
-  }
-}

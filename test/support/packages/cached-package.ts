@@ -36,3 +36,6 @@ export function freshFolder(): string {
   chmodSync(fresh, 0o755) // under root, PostgreSQL runs as another user
   return fresh
 }
+
+/** The timeout for hooks that install packages. */
+export const INSTALL_MS = 300_000

@@ -68,7 +68,7 @@ async function compile(file: string, entryPoints: EntryPoints): Promise<void> {
   )
   const { code } = await transform(source, {
     loader: 'ts',
-    target: 'node20',
+    target: 'node26',
     sourcefile: file,
     sourcemap: 'inline',
     sourcesContent: false,

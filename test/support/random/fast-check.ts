@@ -1,5 +1,5 @@
 /** fast-check with the seed of this run. By itself, it would draw a new seed for each test. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { SEED } from './cases.ts'
 
 fc.configureGlobal({ seed: SEED })

@@ -15,6 +15,9 @@ import { addTriggers, closeGate, REFUSED_SEATS, type Service, startService } fro
 
 const tarball = await pack(tempFolder('package').path)
 
+/** The applications run at the same time, but each one's tests build on each other. */
+const IN_ORDER = { concurrent: false }
+
 describe.concurrent.each(APPS)('%s', (app) => {
   let database: FreshPool
   let env: NodeJS.ProcessEnv
@@ -72,7 +75,7 @@ describe.concurrent.each(APPS)('%s', (app) => {
     ])
   }
 
-  it.sequential('waits for the migration, which is idempotent', async () => {
+  it('waits for the migration, which is idempotent', IN_ORDER, async () => {
     expect([await service.status('/live'), await service.status('/started')]).toEqual([200, 503])
     await npm(folderOf(app), ['run', 'migrate'], env)
     await npm(folderOf(app), ['run', 'migrate'], env)
@@ -80,54 +83,67 @@ describe.concurrent.each(APPS)('%s', (app) => {
     await started()
   })
 
-  it.sequential('issues 10 tickets for 10 orders, although handlers fail and requests are repeated', async () => {
-    expect(await service.order({ seats: 'many' })).toMatchObject({ status: 400 })
-    expect(await service.order({ seats: REFUSED_SEATS })).toMatchObject({ status: 500 })
-    for (let n = 0; n < 10; n++) {
-      const first = await service.order({}, `key ${n}`)
-      expect([first.status, await service.order({}, `key ${n}`)]).toEqual([201, first])
-    }
-    expect(await service.order({ seats: 2 }, 'key 0')).toMatchObject({ status: 422 })
-    await expectBalancedShop()
-    expect(JSON.parse((await service.request('/tickets')).text)).toHaveLength(10)
-    expect((await service.request('/metrics')).text).toContain('holdfast_store_up 1')
-  })
+  it(
+    'issues 10 tickets for 10 orders, although handlers fail and requests are repeated',
+    IN_ORDER,
+    async () => {
+      expect(await service.order({ seats: 'many' })).toMatchObject({ status: 400 })
+      expect(await service.order({ seats: REFUSED_SEATS })).toMatchObject({ status: 500 })
+      for (let n = 0; n < 10; n++) {
+        const first = await service.order({}, `key ${n}`)
+        expect([first.status, await service.order({}, `key ${n}`)]).toEqual([201, first])
+      }
+      expect(await service.order({ seats: 2 }, 'key 0')).toMatchObject({ status: 422 })
+      await expectBalancedShop()
+      expect(JSON.parse((await service.request('/tickets')).text)).toHaveLength(10)
+      expect((await service.request('/metrics')).text).toContain('holdfast_store_up 1')
+    },
+  )
 
-  it.sequential('releases the seats of a declined card, but not those of a reservation that rolled back', async () => {
-    await rows('alter table shows add constraint nine check (seats <> 9981)')
-    failing.push(await place({ card: 'declined', seats: 2 }))
-    await expectBalancedShop()
-    failing.push(await place({ seats: 9 }), await place({ show: 'sold out' }))
-    await expectBalancedShop()
-    await rows('alter table shows drop constraint nine')
-    expect(await rows('select seats from shows')).toEqual([{ seats: 9_990 }])
-  })
+  it(
+    'releases the seats of a declined card, but not those of a reservation that rolled back',
+    IN_ORDER,
+    async () => {
+      await rows('alter table shows add constraint nine check (seats <> 9981)')
+      failing.push(await place({ card: 'declined', seats: 2 }))
+      await expectBalancedShop()
+      failing.push(await place({ seats: 9 }), await place({ show: 'sold out' }))
+      await expectBalancedShop()
+      await rows('alter table shows drop constraint nine')
+      expect(await rows('select seats from shows')).toEqual([{ seats: 9_990 }])
+    },
+  )
 
-  it.sequential('finishes a handler and a request in flight after SIGTERM, and releases its leases', async () => {
-    using handler = await closeGate(database.pool, 'handler')
-    const id = await place()
-    await handler.reached()
-    using request = await closeGate(database.pool, 'request')
-    const placed = place()
-    await request.reached()
+  it(
+    'finishes a handler and a request in flight after SIGTERM, and releases its leases',
+    IN_ORDER,
+    async () => {
+      using handler = await closeGate(database.pool, 'handler')
+      const id = await place()
+      await handler.reached()
+      using request = await closeGate(database.pool, 'request')
+      const placed = place()
+      await request.reached()
 
-    const exited = service.kill('SIGTERM')
-    await until(() => service.output().includes('stopping after SIGTERM'))
-    handler.open()
-    await until(async () => !(await service.isListening()))
-    request.open()
-    await placed
-    expect(await exited).toBe(0)
-    expect(await rows('select order_id as id from tickets')).toContainEqual({ id })
-    expect(
-      (await listLeases(postgres(database.pool, { schema: 'holdfast' }))).filter(({ running }) => running),
-    ).toEqual([])
-    await restart()
-    await expectBalancedShop()
-  })
+      const exited = service.kill('SIGTERM')
+      await until(() => service.output().includes('stopping after SIGTERM'))
+      handler.open()
+      await until(async () => !(await service.isListening()))
+      request.open()
+      await placed
+      expect(await exited).toBe(0)
+      expect(await rows('select order_id as id from tickets')).toContainEqual({ id })
+      expect(
+        (await listLeases(postgres(database.pool, { schema: 'holdfast' }))).filter(({ running }) => running),
+      ).toEqual([])
+      await restart()
+      await expectBalancedShop()
+    },
+  )
 
-  it.sequential.each(['handler', 'step'] as const)(
+  it.each(['handler', 'step'] as const)(
     'applies each order once after kill -9 inside a %s, in a burst',
+    IN_ORDER,
     async (gate) => {
       const before = (await rows('select from orders')).length
       const keys: string[] = []

@@ -1,8 +1,8 @@
+import { DatabaseSync } from 'node:sqlite'
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { type Anomalies, audit } from '../../../examples/food-delivery/audit/audit.ts'
 import { createStorage, type Storage } from '../../../examples/food-delivery/run/storage.ts'
 import type { Workload } from '../../../examples/food-delivery/run/workload.ts'
-import { loadSqlite } from '../../../examples/food-delivery/shared/database.ts'
 import type { ServiceName } from '../../../examples/food-delivery/shared/domain.ts'
 
 const workload: Workload = {
@@ -62,7 +62,7 @@ describe('audit', () => {
   async function execute(service: ServiceName, statement: string): Promise<void> {
     const address = storage.addresses[service]
     if (address.kind !== 'sqlite') throw new Error('these tests use files')
-    const db = (await loadSqlite())(address.path)
+    const db = new DatabaseSync(address.path)
     db.exec(statement)
     db.close()
   }

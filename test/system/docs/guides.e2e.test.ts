@@ -6,25 +6,25 @@ const CHECKOUT_PACKAGES = ['kysely', 'better-sqlite3', 'pg', 'zod']
 
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
-  { page: 'row-locks', packages: ['pg', 'libsql', 'zod'] },
-  { page: 'once', section: 'reference', packages: ['libsql'] },
-  { page: 'messages', section: 'reference', packages: ['libsql', 'zod'] },
+  { page: 'row-locks', packages: ['pg', 'zod'] },
+  { page: 'once', section: 'reference', packages: [] },
+  { page: 'messages', section: 'reference', packages: ['zod'] },
   { page: 'start-from-sql', packages: ['pg'] },
-  { page: 'sagas', packages: ['libsql'] },
+  { page: 'sagas', packages: [] },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES },
   { page: 'checkout', section: 'tutorial', packages: CHECKOUT_PACKAGES, env: { DATABASE_URL: '' } }, // on SQLite
-  { page: 'participants', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'channels', section: 'reference', packages: ['libsql', 'zod'] },
-  { page: 'locks', packages: ['libsql'] },
-  { page: 'ids', packages: ['libsql'], env: { ID_KEY: '0x5bd1e9955bd1e995' } },
+  { page: 'participants', section: 'reference', packages: ['zod'] },
+  { page: 'channels', section: 'reference', packages: ['zod'] },
+  { page: 'locks', packages: [] },
+  { page: 'ids', packages: [], env: { ID_KEY: '0x5bd1e9955bd1e995' } },
   {
     page: 'tenants',
     packages: ['libsql', 'drizzle-orm', '@electric-sql/pglite'],
   },
-  { page: 'test-your-code', packages: ['@electric-sql/pglite', 'libsql', 'pg', 'zod'] },
+  { page: 'test-your-code', packages: ['@electric-sql/pglite', 'pg', 'zod'] },
   { page: 'deploy-and-migrate', packages: ['pg'] },
-  { page: 'change-in-a-deploy', packages: ['libsql', 'zod'] },
-  { page: 'erase-data', packages: ['libsql'] },
+  { page: 'change-in-a-deploy', packages: ['zod'] },
+  { page: 'erase-data', packages: [] },
 ]
 
 it.each(GUIDES)('$page prints the output that it shows', followGuide)

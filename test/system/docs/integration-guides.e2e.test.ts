@@ -10,9 +10,9 @@ import { ownNats, ownRabbitmq } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
 
 it.each([
-  { page: 'metrics-and-traces', packages: ['libsql', 'zod'] },
+  { page: 'metrics-and-traces', packages: ['zod'] },
   { page: 'serverless', packages: ['pg'] },
-  { page: 'studio', packages: ['libsql'] },
+  { page: 'studio', packages: [] },
 ])('$page prints the output that it shows', followGuide)
 
 it('nestjs prints the output that it shows, and its upgrade check runs no pending saga', async () => {
@@ -46,7 +46,7 @@ it('run-in-production prints the output that it shows', async () => {
   const [port] = await freePorts(1)
   await followGuide({
     page: 'run-in-production',
-    packages: ['libsql'],
+    packages: [],
     env: { HOST: '127.0.0.1', PORT: `${port}` },
   })
 })
@@ -62,7 +62,7 @@ it.for([
   await followGuide({
     page: 'brokers',
     tab,
-    packages: ['libsql', 'zod', ...drivers],
+    packages: ['zod', ...drivers],
     env: { [`${tab.toUpperCase()}_URL`]: server.url },
   })
 })

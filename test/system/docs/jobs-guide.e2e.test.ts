@@ -20,7 +20,7 @@ const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/background-jobs.m
 function saveFiles() {
   const folder = tempFolder('jobs')
   onTestFinished(() => folder.remove())
-  linkPackages(folder.path, 'zod', 'libsql', 'tsx')
+  linkPackages(folder.path, 'zod', 'tsx')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   for (const { info, file, text } of blocks)
     if (info !== 'text') appendFileSync(folder.file(String(file)), `${text}\n`)

@@ -45,7 +45,7 @@ describeWith(await etcdServer(), 'the guide to locks on etcd', (url) => {
 
   it('elects two leaders in turn on etcd, and fences the first', () => {
     const program = readFileSync(new URL('etcd-election.mjs', import.meta.url), 'utf8')
-    expect(outputOf(program, ['libsql', 'etcd3'], { ETCD_URL: url })).toEqual([
+    expect(outputOf(program, ['etcd3'], { ETCD_URL: url })).toEqual([
       'ada leads',
       'ada writes',
       'bob leads',

@@ -7,7 +7,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import LibSql from 'libsql'
+import { DatabaseSync } from 'node:sqlite'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
@@ -148,9 +148,9 @@ function edit(file: string, pattern: RegExp, replacement: string): void {
 }
 
 function column(file: string, query: string): unknown[] {
-  const database = new LibSql(file)
+  const database = new DatabaseSync(file)
   try {
-    return database.prepare(query).raw().all().flat()
+    return database.prepare(query).all().flatMap(Object.values)
   } finally {
     database.close()
   }

@@ -10,7 +10,7 @@ import { type Block, readBlocks } from './blocks.ts'
 function outputOf(file: string, program: string, command: string): string {
   const folder = tempFolder('replicas-guide')
   onTestFinished(() => folder.remove())
-  linkPackages(folder.path, 'libsql', 'zod')
+  linkPackages(folder.path, 'zod')
   writeFileSync(folder.file(file), program)
   const run = spawnSync('sh', ['-ec', command], { cwd: folder.path, encoding: 'utf8', timeout: 200_000 })
   expect(run.status, run.stderr).toBe(0)

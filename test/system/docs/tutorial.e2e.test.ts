@@ -81,7 +81,7 @@ function prepareFolder(): void {
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
   linkPackages(folder.path)
-  for (const name of ['libsql', 'tsx', 'pg', 'zod']) {
+  for (const name of ['tsx', 'pg', 'zod']) {
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   }
 }

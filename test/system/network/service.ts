@@ -6,9 +6,7 @@ import type { Foreign } from '#support/foreign'
 import { type Workload, workloads } from './workloads.ts'
 
 export type Command =
-  | { readonly request: number }
-  | { readonly moveNameTo: string }
-  | { readonly run: 'warmUp' | 'fillPool' }
+  { readonly request: number } | { readonly moveNameTo: string } | { readonly run: 'warmUp' | 'fillPool' }
 
 export interface Report {
   readonly done?: 'start' | 'warmUp' | 'fillPool'

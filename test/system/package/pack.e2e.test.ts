@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { tempFolder } from '#support/files'
-import { INSTALL_MS, nodeBinary } from '#support/node-binary'
+import { INSTALL_MS } from '#support/packages/cached-package'
 import { usersEnvironment } from '#support/packages/git-install'
 import { LONG_WAIT_MS } from '#support/time/limits'
 
@@ -45,7 +45,7 @@ async function main() {
   await hf.worker([topic.consumer('test', { placed: (_, data) => void received.push(data) })]).drain()
   const orders = await hf.transaction((tx) => tx.query('select id from orders'))
   await hf.close()
-  process.stdout.write(JSON.stringify({ node: process.versions.node, orders, received }))
+  process.stdout.write(JSON.stringify({ orders, received }))
 }
 `
 const scripts = {
@@ -68,16 +68,7 @@ beforeAll(() => {
   installedPackages = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
   run(
     'npm',
-    [
-      'install',
-      '--no-audit',
-      '--no-fund',
-      'typescript@5.9',
-      '@types/node@20',
-      '@types/pg@8',
-      'libsql@0.5',
-      'zod@4',
-    ],
+    ['install', '--no-audit', '--no-fund', 'typescript@5.9', '@types/node@26', '@types/pg@8', 'zod@4'],
     application.path,
   )
   for (const [name, text] of Object.entries(scripts)) writeFileSync(application.file(name), text)
@@ -117,24 +108,15 @@ it('has no examples and no demo command', () => {
   expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow("unknown command 'demo'")
 })
 
-describe.each(['20', '22', '24', '26'])('on Node %s', (major) => {
-  let node = ''
-  beforeAll(() => {
-    node = nodeBinary(major)
-  }, INSTALL_MS)
+it.each(Object.keys(scripts))('%s publishes and handles', (name) => {
+  const result = JSON.parse(run(process.execPath, [name, application.file(`${name}.db`)], application.path))
+  expect(result).toEqual({ orders: [{ id: 1 }], received: [{ id: 1 }] })
+})
 
-  it.each(Object.keys(scripts))('%s publishes and handles', (name) => {
-    const result = JSON.parse(run(node, [name, application.file(`${name}-${major}.db`)], application.path))
-    expect(result.node.split('.')[0]).toBe(major)
-    expect(result.orders).toEqual([{ id: 1 }])
-    expect(result.received).toEqual([{ id: 1 }])
-  })
-
-  it('runs the demo from the checkout', () => {
-    const demo = join(root, 'out/examples/food-delivery/main.js')
-    const result = JSON.parse(run(node, [demo, '--orders', '50', '--json'], application.path))
-    expect(result.ok).toBe(true)
-  })
+it('runs the demo from the checkout', () => {
+  const demo = join(root, 'out/examples/food-delivery/main.js')
+  const result = JSON.parse(run(process.execPath, [demo, '--orders', '50', '--json'], application.path))
+  expect(result.ok).toBe(true)
 })
 
 /** Imports every entry point from TypeScript. The first two cases compile to CommonJS. */

@@ -330,7 +330,7 @@ function startPeer(at: string) {
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
   async function run(expression: string, given = {}): Promise<unknown> {
     child.stdin.write(`${JSON.stringify([expression, given])}\n`)
-    const { value, error } = JSON.parse((await lines.next()).value)
+    const { value, error } = JSON.parse((await lines.next()).value as string)
     if (error !== undefined) throw error
     return value
   }

@@ -79,7 +79,7 @@ it('keeps copies that agree despite duplicates, reordering and a node that is do
     },
   })
   async function expectOn(nodes: (typeof north)[], values: string[]): Promise<void> {
-    for (const node of nodes) await expect.poll(node.values).toEqual(values)
+    for (const node of nodes) await expect.poll(() => node.values()).toEqual(values)
   }
 
   await north.put('soup')

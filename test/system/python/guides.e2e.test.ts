@@ -94,7 +94,7 @@ async function openGuide(path: string, url: string, change = (page: string) => p
   const folder = tempFolder('guide')
   onTestFinished(folder.remove)
   mkdirSync(folder.file('node_modules/.bin'), { recursive: true })
-  linkPackages(folder.path, 'libsql')
+  linkPackages(folder.path)
   symlinkSync(join(root, 'dist/cli/main.js'), folder.file('node_modules/.bin/holdfast'))
   const source = change(readFileSync(join(root, path), 'utf8'))
   const named = [...new Set(source.match(PORT))].sort()

@@ -12,7 +12,7 @@ export default function setup(): void {
       bundle: true,
       format: 'esm',
       platform: 'node',
-      target: 'node20',
+      target: 'node26',
       packages: 'external',
       tsconfigRaw: {}, // the paths of tsconfig.json would resolve `holdfast` to this checkout's sources
     })

@@ -20,9 +20,7 @@ export interface SearchFailure {
 
 /** The result of one race test, or the error of a file that could not be loaded. */
 export type RaceFileResult =
-  | { readonly file: string; readonly report: RaceReport }
-  | CrashResult
-  | SearchFailure
+  { readonly file: string; readonly report: RaceReport } | CrashResult | SearchFailure
 
 export function isFailure(searched: RaceFileResult): searched is SearchFailure {
   return 'code' in searched

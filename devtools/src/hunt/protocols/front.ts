@@ -48,7 +48,7 @@ export async function openFront(options: FrontOptions): Promise<{ readonly port:
   }
   const server = createServer({ noDelay: true }, (socket) => {
     sockets.add(socket.on('error', () => {}).on('close', () => sockets.delete(socket)))
-    socket.once('data', (start) => {
+    socket.once('data', (start: Buffer) => {
       socket.pause().unshift(start)
       if (isThrift(start))
         serveThrift(socket)

@@ -105,7 +105,7 @@ export class PgProxy {
 
   async #accept(client: Socket, server: ServerAddress, owner: object | undefined): Promise<void> {
     const incoming = new Splitter()
-    client.on('data', (chunk) => incoming.add(chunk))
+    client.on('data', (chunk: Buffer) => incoming.add(chunk))
     const given = await readLogin(client, incoming, server, owner)
     const saved = typeof given === 'number' ? this.#saved?.[given] : undefined
     const login = typeof given === 'number' ? saved?.login : given

@@ -186,7 +186,7 @@ export class Session implements DriverClient {
   /** Passes each group of messages to `handle`, until the client leaves. Rejects on malformed traffic. */
   async serve(incoming: Splitter, handle: (group: Group) => Promise<void>): Promise<void> {
     this.#client.on('data', () => this.#receive(incoming)).on('close', () => this.#wake())
-    for (this.#receive(incoming); ; ) {
+    for (this.#receive(incoming); ;) {
       while (!this.#queue.some(isOneOf(ENDS_BATCH))) {
         if (this.#failure !== undefined) throw this.#failure
         if (this.#client.destroyed) return

@@ -231,7 +231,7 @@ export class Copy implements ProxyHandler {
       this.activity.isBusy ||
       this.isServing ||
       [...this.#transactions.values()].some(({ sender }) => sender !== undefined)
-    for (const endMs = performance.now() + DRAIN_TIMEOUT_MS; isActive() && performance.now() < endMs; )
+    for (const endMs = performance.now() + DRAIN_TIMEOUT_MS; isActive() && performance.now() < endMs;)
       await this.activity.changed()
   }
 

@@ -14,7 +14,7 @@ const POLL_MS = 50
  * @throws RACE_BUSY if the lock is not free within `waitMs`
  */
 export async function claimDatabase(race: string, control: RawClient, waitMs: number): Promise<void> {
-  for (const began = realNow(); ; ) {
+  for (const began = realNow(); ;) {
     const { rows } = await control.query(
       "select pg_catalog.pg_try_advisory_lock(pg_catalog.hashtext('holdfast race')) as free, " +
         'pg_catalog.current_database() as name',

@@ -15,12 +15,7 @@ export type RaceAnomaly =
   | 'not serializable'
 
 export type RemedyName =
-  | 'row lock'
-  | 'version check'
-  | 'serializable'
-  | 'unique constraint'
-  | 'ordered locking'
-  | 'retry'
+  'row lock' | 'version check' | 'serializable' | 'unique constraint' | 'ordered locking' | 'retry'
 
 /** One standard fix for an anomaly. */
 export interface Advice {

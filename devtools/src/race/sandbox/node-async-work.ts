@@ -21,7 +21,7 @@ const ONCE =
  */
 const CRYPTO =
   /^(ARGON2|CHECKPRIME|CIPHER|DERIVEBITS|HASH|KEYEXPORT|KEYGEN|KEYPAIRGEN|PBKDF2|RANDOMBYTES|RANDOMPRIME|SCRYPT|SIGN|VERIFY)REQUEST$/
-/** Recognizes Node's module loader in a stack trace. With tsx on Node 20, the loader has its own thread. */
+/** Recognizes Node's module loader in a stack trace. */
 const LOADER = /node:internal\/modules\/esm\//
 /** Long-lived resources that can emit events at any time, with their names for error messages. */
 const EVENT_SOURCES: ReadonlyMap<string, string> = new Map([

@@ -273,7 +273,7 @@ export class RaceScheduler {
    */
   async #resumeUnblocked(): Promise<boolean> {
     let woke = false
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false
       for (const task of this.#tasks) {
         for (const op of [...task.sent]) {

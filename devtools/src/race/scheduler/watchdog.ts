@@ -59,7 +59,7 @@ export function watchSpinning(target: WatchdogTarget): () => void {
     const texts = ['the file, `setup` or `invariant`', ...names.map((name) => `task ${name}`)].map((what) =>
       textsOf(`race "${race}": ${what} has blocked the event loop for ${limitMs} ms`),
     )
-    thread?.postMessage({
+    thread.postMessage({
       texts,
       ends: formatFatalError !== undefined,
       children: [...children],
@@ -89,13 +89,10 @@ export async function watchLoading<T>(path: string, load: () => Promise<T>, limi
   }
 }
 
-/** Starts the watchdog thread. Returns undefined if we run from source and Node cannot load TypeScript. */
-function startThread(): Worker | undefined {
-  const isSource = import.meta.url.endsWith('.ts')
-  if (isSource && !(process.features as { typescript?: unknown }).typescript) return undefined
-  const file = isSource ? './watchdog-thread.ts' : './watchdog-thread.js'
+function startThread(): Worker {
+  const file = import.meta.url.endsWith('.ts') ? './watchdog-thread.ts' : './watchdog-thread.js'
   const started = new Worker(new URL(file, import.meta.url), { workerData: { cells }, execArgv: [] })
-  started.on('error', (error) =>
+  started.on('error', (error: Error) =>
     process.emitWarning(
       `the watchdog failed, so endless loops in tasks will not be detected: ${error.message}`,
     ),

@@ -12,7 +12,7 @@ import { checkArguments, HoldfastError, isCount, isList, isText } from 'holdfast
 export function encodeSchedule(choices: readonly number[]): string {
   checkArguments('encodeSchedule', isList('choices', choices))
   let text = 'r1:'
-  for (let at = 0; at < choices.length; ) {
+  for (let at = 0; at < choices.length;) {
     let end = at
     while (choices[end] === choices[at]) end += 1
     text += String.fromCharCode(97 + (choices[at] as number)) + (end - at === 1 ? '' : String(end - at))

@@ -239,7 +239,7 @@ export class ScheduleRunner {
     let wrong: Wrong | undefined = first
     if (await this.#serialOrdersChanged(executed)) wrong = (await this.#compare(executed)).wrong
     const isReplay = earlier && wrong && (await this.#compare(earlier)).wrong?.signature === wrong.signature
-    for (let same = isReplay ? 1 : 0, different = 0; wrong !== undefined; ) {
+    for (let same = isReplay ? 1 : 0, different = 0; wrong !== undefined;) {
       const replayed = await this.#replay(executed.run)
       if (replayed !== undefined && (await this.#compare(replayed)).wrong?.signature === wrong.signature) {
         same += 1

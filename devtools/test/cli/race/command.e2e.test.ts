@@ -118,8 +118,6 @@ it('reports a usage error if the file does not export a race', async () => {
 
 const main = join(root, 'dist/cli/main.js')
 
-const strips = Boolean((process.features as { typescript?: unknown }).typescript)
-
 /** Creates a project with a lost update and runs the built command in it. */
 function runInProject({
   type,
@@ -192,10 +190,10 @@ it('waits for a module that a task imports while it holds a row lock', () => {
   expect(status).toBe(0)
 })
 
-it('runs TypeScript without tsx if Node strips types, and otherwise recommends tsx', () => {
+it('runs TypeScript without tsx', () => {
   const { status, text } = runInProject({ type: 'module', packages: ['pg'] })
-  expect(text).toContain(strips ? 'LOST UPDATE' : 'npm install --save-dev tsx')
-  expect(status).toBe(strips ? EXIT.problem : EXIT.unreachable)
+  expect(text).toContain('LOST UPDATE')
+  expect(status).toBe(EXIT.problem)
 })
 
 it('recommends tsx for TypeScript in a "commonjs" package', () => {

@@ -10,7 +10,7 @@ const STEPS = 4
 function scheduleOf(choose: Choose): string {
   const left = [STEPS, STEPS]
   let text = ''
-  for (let last: number | undefined; left.some((steps) => steps > 0); ) {
+  for (let last: number | undefined; left.some((steps) => steps > 0);) {
     const ready = left.flatMap((steps, task) => (steps > 0 ? [task] : []))
     const choice = choose(ready, last, text.length, ready) as number
     left[choice] = (left[choice] as number) - 1

@@ -172,7 +172,7 @@ class RedisEngine implements LockEngine {
     // The client adds `keyPrefix` to keys, but does not add it to a pattern or remove it from results.
     const begin = (this.#client.options?.keyPrefix ?? '') + this.#prefix
     const pattern = `${begin.replaceAll(/[*?[\]\\]/g, '\\$&')}*`
-    for (let cursor = ''; cursor !== '0'; ) {
+    for (let cursor = ''; cursor !== '0';) {
       const [next, found] = (await this.#connection.run(SCAN, [this.#tokenKey, cursor || '0', pattern])) as [
         string,
         string[],

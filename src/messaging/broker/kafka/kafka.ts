@@ -54,7 +54,7 @@ import { KafkaTopics, type TopicSettings } from './topics.ts'
  *   time does not count towards any timeout.
  * - A process opens at most four connections per node, whatever the number of consumers.
  * - Aborted transactions are skipped (`read_committed`).
- * - gzip and lz4 are always supported. zstd needs Node 22.15, and snappy from Java (or from a topic's
+ * - gzip, lz4 and zstd are always supported. Snappy from Java (or from a topic's
  *   `compression.type`) needs version 2.15 of the driver. A batch that cannot be read stops its partition
  *   with an error, and is not skipped. The error names the offset. Upgrade, or move the group past the batch.
  * - A fetch is limited to 1 MiB per partition, or one larger batch, before decompression.

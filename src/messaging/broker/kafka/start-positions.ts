@@ -58,7 +58,7 @@ export class StartPositions {
     const leader = await topics.leader(topic, 0)
     const reader = new KafkaReader(leader, cluster.connectionTo('metadata', leader.address))
     const end = await reader.offset('end')
-    for (let next = await reader.offset('start'); next < end; ) {
+    for (let next = await reader.offset('start'); next < end;) {
       signal.throwIfAborted()
       for (const { record, after } of await reader.read(next)) {
         next = after.offset

@@ -82,7 +82,7 @@ const PAGE_OVERLAP = 32
  */
 export async function listConsumers({ consumers }: JetStreamManagerLike, stream: string) {
   const byName = new Map<string, NatsConsumerInfo | undefined>()
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const lister = Object.assign(consumers.list(stream), { offset })
     const page = await lister.next()
     const names = [...page.map(({ name }) => name), ...(lister.pageInfo?.missing ?? [])]

@@ -43,6 +43,6 @@ export async function announceEarlyRecords(
     return rows.length
   }
 
-  for (let hasMore = found !== undefined; hasMore; )
+  for (let hasMore = found !== undefined; hasMore;)
     hasMore = (await store.transaction(announceBatch, { signal })) === BATCH_RECORDS
 }

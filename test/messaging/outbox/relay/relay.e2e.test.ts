@@ -210,7 +210,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     })
     let run = 0
     await fc.assert(
-      fc.asyncProperty(scenario, async ({ keys, failures, batchSize, asynchronous }) => {
+      fc.property(scenario, async ({ keys, failures, batchSize, asynchronous }) => {
         const outbox = createOutbox(store, { name: `run ${run++}` })
         await publish(
           outbox,
