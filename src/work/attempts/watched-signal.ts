@@ -42,7 +42,9 @@ function follow(source: AbortSignal, watching: object): AbortSignal {
  */
 function watchingPrototype(): object | false {
   const watching = Object.create(AbortSignal.prototype, { [inspect.custom]: { value: () => 'AbortSignal' } })
-  for (const name of MEMBERS)
+  // Node's `AbortSignal.any` uses no member, but asks each source for a field that only combined signals have.
+  const privateFields = Object.getOwnPropertySymbols(AbortSignal.any([]))
+  for (const name of [...MEMBERS, ...privateFields])
     Object.defineProperty(watching, name, {
       configurable: true,
       get() {
@@ -52,9 +54,9 @@ function watchingPrototype(): object | false {
         Reflect.set(AbortSignal.prototype, name, value, use(this))
       },
     })
-  const probe = follow(new AbortController().signal, watching)
-  AbortSignal.any([probe])
-  return used.has(probe) && watching
+  const probes = [new AbortController().signal, AbortSignal.abort()].map((source) => follow(source, watching))
+  for (const probe of probes) AbortSignal.any([probe])
+  return probes.every((probe) => used.has(probe)) && watching
 }
 
 function use(signal: object): object {

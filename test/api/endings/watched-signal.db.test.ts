@@ -22,6 +22,7 @@ const USES: Record<string, Use> = {
   'adds a listener': ({ signal }) => void once(signal, 'abort'),
   'sets onabort': ({ signal }) => Object.assign(signal, { onabort() {} }),
   'combines it with another signal': ({ signal }) => AbortSignal.any([signal]),
+  'combines it after the timeout': ({ signal }) => void setTimeout(() => AbortSignal.any([signal]), 30),
   'builds a request with it': ({ signal }) => new Request('http://127.0.0.1/', { signal }),
   'passes a copy of its context to a timer': (context) =>
     void sleep(1, undefined, { ...context }).catch(() => {}),
