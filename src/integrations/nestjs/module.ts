@@ -10,7 +10,7 @@
  * - `onApplicationShutdown` closes `hf`. Until then, requests in flight need it to publish.
  *
  * Within a phase, NestJS orders modules by their distance from the root module. A global module would start
- * first and stop last, so this module overrides its distance.
+ * first and stop last, so the hooks are in a module that is not global, and whose distance is overridden.
  */
 
 import { types } from 'node:util'
@@ -35,7 +35,8 @@ import {
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import { stopForShutdown } from './shutdown.ts'
-import { startWithShutdownHooks } from './standalone.ts'
+import { onShutdownHooks } from './shutdown-hooks.ts'
+import { explainWait } from './standalone.ts'
 import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 import { combineWorkers, type ModuleWorkers } from './workers.ts'
 
@@ -83,6 +84,9 @@ const AsyncOptions = v.object({
 } satisfies EntriesOf<HoldfastModuleAsyncOptions>)
 
 const LIFECYCLE = Symbol('HoldfastLifecycle')
+const HOOKS = Symbol('HoldfastHooks')
+
+class HoldfastHooksModule {}
 
 const OLD_NESTJS =
   'on NestJS 10 and earlier, providers are destroyed while jobs and handlers still run, and a Terminus health check ' +
@@ -101,15 +105,17 @@ const OLD_NESTJS =
  * with the module's worker, and reports the health of both. If any other worker starts with a definition that
  * the module runs, its limits would not hold, so the start fails with `CONFIG_INVALID`.
  *
- * 1. The `onModuleInit` and `onApplicationBootstrap` hooks of your providers run. They can publish and start
- * sagas. 2. The worker starts. The application listens without waiting for it. Without an HTTP server, the
- * worker waits for `enableShutdownHooks`. Until then, `run` and `result` throw `CONFIG_INVALID` unless
- * another process runs that work. 3. At shutdown, the worker keeps running while a caller in this process
- * waits for `run` or `result`, because there may be no other worker. This takes at most 5 s, or half of
- * `drainTimeoutMs` if that is less, and counts towards that timeout. 4. The worker stops. Callbacks finish
- * before the first `onModuleDestroy` hook of your providers, so they can still use every provider. 5. NestJS
- * closes the HTTP server. Requests in flight can still publish. Their events are delivered by another process
- * or after the restart. 6. The module closes `hf`. Then TypeORM closes its pool.
+ * 1. The `onModuleInit` and `onApplicationBootstrap` hooks of your providers run. They can publish and start sagas.
+ * 2. The worker starts. The application listens without waiting for it. Without an HTTP server, the worker waits for
+ *    `enableShutdownHooks`. Until then, `run` and `result` throw `CONFIG_INVALID` unless another process runs that work.
+ * 3. At shutdown, the worker keeps running while a caller in this process waits for `run` or `result`, because there
+ *    may be no other worker. This takes at most 5 s, or half of `drainTimeoutMs` if that is less, and counts towards
+ *    that timeout.
+ * 4. The worker stops. Callbacks finish before the first `onModuleDestroy` hook of your providers, so they can still
+ *    use every provider.
+ * 5. NestJS closes the HTTP server. Requests in flight can still publish. Their events are delivered by another
+ *    process or after the restart.
+ * 6. The module closes `hf`. Then TypeORM closes its pool.
  *
  * NestJS cannot close the HTTP server while a request is waiting for a result, and after step 4 only another
  * process can produce that result. So once `drainTimeoutMs` has passed since the shutdown began, `run` and
@@ -146,7 +152,13 @@ function moduleOf(
   return {
     module: HoldfastModule,
     global: true,
-    imports,
+    imports: [
+      ...imports,
+      {
+        module: HoldfastHooksModule,
+        providers: [{ provide: HOOKS, inject: [LIFECYCLE], useFactory: ({ hooks }) => hooks }],
+      },
+    ],
     providers: [
       { provide: HOLDFAST, inject, useFactory },
       {
@@ -161,7 +173,7 @@ function moduleOf(
         useFactory: (worker) => new HoldfastHealthIndicator(worker),
       },
     ],
-    exports: [HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator],
+    exports: [HOLDFAST, HOLDFAST_WORKER, HoldfastHealthIndicator, LIFECYCLE],
   }
 }
 
@@ -174,7 +186,7 @@ function createLifecycle(
   const internals = internalsOf('HoldfastModule', hf)
   const own = [...modules.values()].filter(({ metatype }) => metatype === HoldfastModule)
   checkArguments('HoldfastModule', own.length === 1 || 'import it once, in the root module')
-  for (const module of own) module.distance = -1
+  for (const module of modules.values()) if (module.metatype === HoldfastHooksModule) module.distance = -1
   const version = installedVersionOf('@nestjs/core')
   if (version !== undefined && Number.parseInt(version, 10) < 11) internals.log.warn(OLD_NESTJS, { version })
 
@@ -185,7 +197,18 @@ function createLifecycle(
     created ??= combineWorkers(hf, objectsIn(modules), options)
     return created
   }
-  let endWait = (): void => {}
+  let hasShutdownHooks = false
+  let stopExplaining: (() => void) | undefined
+  function endWait(): void {
+    stopExplaining?.()
+    stopExplaining = undefined
+  }
+  const start = () =>
+    void worker.start().catch((error: unknown) => internals.log.error('the worker did not start', { error }))
+  onShutdownHooks(modules, () => {
+    hasShutdownHooks = true
+    if (stopExplaining !== undefined) start()
+  })
   const worker: Worker = {
     [INTERNALS]: internals,
     async start() {
@@ -199,8 +222,7 @@ function createLifecycle(
     },
     health: () => (created ?? hf.worker([])).health(),
   }
-  return {
-    worker,
+  const hooks = {
     onModuleInit(): void {
       const workers = real()
       if (autostart === false) return
@@ -209,12 +231,8 @@ function createLifecycle(
     },
     onApplicationBootstrap(): void {
       if (autostart === false) return
-      const start = () =>
-        void worker
-          .start()
-          .catch((error: unknown) => internals.log.error('the worker did not start', { error }))
-      if (autostart || host.httpAdapter) start()
-      else endWait = startWithShutdownHooks(internals, start)
+      if (autostart || host.httpAdapter || hasShutdownHooks) start()
+      else stopExplaining = explainWait(internals)
     },
     onModuleDestroy(): Promise<void> {
       endWait()
@@ -222,6 +240,7 @@ function createLifecycle(
     },
     onApplicationShutdown: () => hf.close(),
   }
+  return { worker, hooks }
 }
 
 /**

@@ -17,25 +17,10 @@ const NOT_STARTED =
 /** How long the application has to call `enableShutdownHooks`, before Holdfast explains why nothing runs. */
 const EXPLAIN_MS = 1_000
 
-/** Calls `start` once the shutdown hooks are enabled. Returns a function that ends the wait. */
-export function startWithShutdownHooks({ store, log }: Internals, start: () => void): () => void {
-  if (process.eventNames().some((event) => process.listeners(event as NodeJS.Signals).some(isShutdownHook))) {
-    start()
-    return () => {}
-  }
+/** Explains why no work runs, while the worker waits for the shutdown hooks. Returns a function that ends the wait. */
+export function explainWait({ store, log }: Internals): () => void {
   let isWaiting = true
   const explanation = after(store.clock, EXPLAIN_MS, () => log.warn(NOT_STARTED))
-  function endWait(): void {
-    isWaiting = false
-    explanation.cancel()
-    process.off('newListener', onListener)
-  }
-  function onListener(_event: unknown, listener: unknown): void {
-    if (!isShutdownHook(listener)) return
-    endWait()
-    start()
-  }
-  process.on('newListener', onListener)
 
   // A script may wait for work that another process runs. Without such a process, it would wait forever.
   checkWaits(store, EXPLAIN_MS, async (id) => {
@@ -54,10 +39,8 @@ export function startWithShutdownHooks({ store, log }: Internals, start: () => v
       { outcome: 'unknown' },
     )
   })
-  return endWait
-}
-
-/** NestJS does not tell its providers about the hooks, but its listener for signals calls this method. */
-function isShutdownHook(listener: unknown): boolean {
-  return String(listener).includes('.callDestroyHook(')
+  return () => {
+    isWaiting = false
+    explanation.cancel()
+  }
 }

@@ -99,6 +99,12 @@ it('runs no pending work in a script, says how to start the worker, and starts i
   expect(await pending.result()).toBe('here')
 })
 
+it('runs no work in a script because another application of the process has shutdown hooks', async () => {
+  await create([])
+  const { pending } = await openScript()
+  await expect(pending.result()).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+})
+
 it('lets a script wait for the work of another process', async () => {
   const { pool, pending, warnings } = await openScript()
   const other = holdfast(pool, { log: silentLog })

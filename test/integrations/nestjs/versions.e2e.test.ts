@@ -15,23 +15,30 @@ import { HoldfastModule } from 'holdfast/nestjs'
 
 const hf = holdfast('sqlite:app.db', { log: { ...silentLog, warn: (message) => console.log(message) } })
 await hf.migrate()
-const root = { module: class App {}, imports: [HoldfastModule.forRoot({ hf })] }
-await (await NestFactory.createApplicationContext(root, { logger: false })).close()`
+const mail = hf.job('mail', () => 'sent')
+const providers = [{ provide: 'mail', useValue: mail }]
+const root = { module: class App {}, imports: [HoldfastModule.forRoot({ hf })], providers }
+const app = await NestFactory.createApplicationContext(root, { logger: false })
+app.enableShutdownHooks()
+console.log(await mail.run(undefined))
+await app.close()`
 
 it.each([
   [10, [expect.stringMatching(/NestJS 10.*providers are destroyed.*health check.*NestJS 11/)]],
   [11, []],
-])('warns once on NestJS 10, and not on a later version (%i)', (major, warnings) => {
+  [12, []],
+])('runs a standalone worker, and warns only on NestJS 10 (%i)', (major, warnings) => {
   using folder = tempFolder('nestjs')
   for (const name of ['dist', 'package.json'])
     cpSync(join(root, name), folder.file(`node_modules/holdfast/${name}`), { recursive: true })
-  for (const name of [...Object.keys(dependencies), 'libsql'])
+  for (const name of Object.keys(dependencies))
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   mkdirSync(folder.file('node_modules/@nestjs'))
-  const core = major === 10 ? cachedPackage('@nestjs/core', '10') : join(root, 'node_modules/@nestjs/core')
+  const core =
+    major < 12 ? cachedPackage('@nestjs/core', String(major)) : join(root, 'node_modules/@nestjs/core')
   symlinkSync(core, folder.file('node_modules/@nestjs/core'))
   writeFileSync(folder.file('main.mjs'), PROGRAM)
   const run = spawnSync(process.execPath, ['main.mjs'], { cwd: folder.path, encoding: 'utf8' })
   expect(run.status, run.stderr).toBe(0)
-  expect(run.stdout.split('\n').filter(Boolean)).toEqual(warnings)
+  expect(run.stdout.split('\n').filter(Boolean)).toEqual([...warnings, 'sent'])
 })
