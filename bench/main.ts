@@ -15,6 +15,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   jobs: () => import('./jobs/bench.ts'),
   distance: () => import('./distance/bench.ts'),
   paths: () => import('./paths/bench.ts'),
+  history: () => import('./history/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   overload: () => import('./overload/bench.ts'),
   shards: () => import('./shards/bench.ts'),
