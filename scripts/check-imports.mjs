@@ -136,6 +136,6 @@ function fullFolders(files) {
   const counts = new Map()
   for (const folder of files.map(posix.dirname)) counts.set(folder, (counts.get(folder) ?? 0) + 1)
   return [...counts]
-    .filter(([folder, count]) => count > MAX_FILES_PER_FOLDER)
+    .filter(([, count]) => count > MAX_FILES_PER_FOLDER)
     .map(([folder, count]) => `${folder} has ${count} files at its top; move one concern into a subfolder`)
 }

@@ -66,9 +66,10 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction, Progress = unk
    * Cancels the job. Returns false, and does nothing, if it has already ended. If its `onFailure` has begun,
    * the call returns true, but the job still ends as `failed`.
    *
-   * A job that has not begun ends at once, and its id is free again. So `cancel` and `start` in one
+   * A job that no worker has claimed ends at once, and its id is free again. So `cancel` and `start` in one
    * transaction reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt
-   * begins. Whatever the job has already done is not undone, and `onFailure` does not run.
+   * begins. The function of a prefetched job may still be called, but none of its transactions commits.
+   * Whatever the job has already done is not undone, and `onFailure` does not run.
    *
    * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits.
    * If `tx` commits after the result true, the job does not complete.

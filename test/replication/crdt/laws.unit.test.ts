@@ -140,7 +140,9 @@ describe('the merge law checker finds', () => {
     ],
   ]
   it.each(wrong)('%s', async (_, given, law) => {
-    await expect(assertMergeLaws(fc, given, { seed: 1, numRuns: 300 })).rejects.toThrow(law)
+    await expect(assertMergeLaws(fc, given, { seed: 1, numRuns: 300 })).rejects.toMatchObject({
+      cause: { message: expect.stringMatching(law) },
+    })
   })
 
   it('a broken law in a list of states, without fast-check', () => {

@@ -6,6 +6,7 @@ import { changelogSteps } from './changelog.ts'
 
 /** The key is the step's heading in the changelog. Its function must make the change that the step's `diff` shows. */
 export const EDITS: Readonly<Record<string, (text: string) => string>> = {
+  'Use Node 26 and Python 3.14': (text) => text.replace(/^FROM node:\d+/gm, 'FROM node:26'),
   'Replace `--store embedded-postgres` with `--store temporary`': (text) =>
     text.replaceAll('--store embedded-postgres', '--store temporary'),
   'Give `once` a `scope`': (text) =>
