@@ -9,6 +9,7 @@ import { join, relative } from 'node:path'
 import { beforeAll, expect, inject, it, type TestContext } from 'vitest'
 import type { JsonTestResults } from 'vitest/node'
 import { root } from '#support/checkout'
+import { cachedPackage } from '#support/packages/cached-package'
 import { CACHE, extractPreviousRelease, PREVIOUS, usersEnv } from './previous-release.ts'
 import { upgraded } from './upgrade-steps.ts'
 
@@ -77,9 +78,20 @@ function linkNewPackages(): void {
       name === 'holdfast-test-support' ? inCopy('test/support') : join(root, 'node_modules', name)
     symlinkSync(target, inCopy(`node_modules/${name}`))
   }
+  addOldTracingSdk()
   symlinkSync(join(root, 'dist'), inCopy(`${PREVIOUS.library}/dist`))
   rmSync(inCopy('clients/python/src'), { recursive: true })
   symlinkSync(join(root, 'clients/python/src'), inCopy('clients/python/src'))
+}
+
+/** The release's tutorial imports a package that version 3 of OpenTelemetry's SDK no longer has. */
+function addOldTracingSdk(): void {
+  const scope = 'node_modules/@opentelemetry'
+  rmSync(inCopy(scope))
+  mkdirSync(inCopy(scope))
+  for (const name of readdirSync(join(root, scope)))
+    symlinkSync(join(root, scope, name), inCopy(`${scope}/${name}`))
+  symlinkSync(cachedPackage('@opentelemetry/sdk-trace-base', '2'), inCopy(`${scope}/sdk-trace-base`))
 }
 
 /** The README would pack the copy. It gets this checkout's tarballs instead, under the names that it installs. */
