@@ -97,7 +97,15 @@ describe('without installed drivers', () => {
     mkdirSync(installed, { recursive: true })
     cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
     cpSync(join(root, 'package.json'), join(installed, 'package.json'))
-    for (const dependency of ['commander', 'croner', 'get-east-asian-width', 'string-width', 'valibot'])
+    for (const dependency of [
+      'ansi-regex',
+      'commander',
+      'croner',
+      'get-east-asian-width',
+      'string-width',
+      'strip-ansi',
+      'valibot',
+    ])
       cpSync(join(root, 'node_modules', dependency), join(cwd, 'node_modules', dependency), {
         recursive: true,
       })

@@ -12,7 +12,7 @@ import { databaseBehind } from './behind-pgpool.ts'
 import { ordersOf, rowsOf, write } from './server.ts'
 
 /** The polls for signals and for the route happen to reach the primary. Otherwise, the work would only wait. */
-const POLLS = /select e\.number|select broker from/
+const POLLS = /order by e\.number\s+limit|select broker from/
 
 /**
  * Blanks out the comment. Pgpool-II also stays on the primary after a SET, whereas other proxies send a whole
