@@ -3,14 +3,17 @@
  *
  * The mark is an argument of a second, empty queue. Declaring that queue creates it, succeeds if the argument is the same,
  * or fails and reveals the present value, all in one step. RabbitMQ compares only the arguments that it knows, so the mark
- * is written as a number in `x-max-length-bytes`: the counter of takeovers, followed by 32 bits of a hash of the store's id.
+ * is written as a number in `x-max-length-bytes`: the counter of takeovers, followed by 24 bits of a hash of the store's id.
+ * It must fit 31 bits, because rabbitmq-client 5.2 sends larger numbers as floats, which RabbitMQ rejects there.
  */
 import { createHash } from 'node:crypto'
 import type { SubscribeOptions } from '../broker.ts'
 import { claimGroup, parseMark, printMark } from '../store-mark.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
-const HASHES = 2 ** 32
+const HASHES = 2 ** 24
+/** After this many takeovers, the operator has to delete the queue to transfer it again. */
+const TAKEOVERS_MAX = 127
 
 type WithChannel = (work: (channel: RabbitChannelLike) => Promise<unknown>) => Promise<void>
 
@@ -24,7 +27,8 @@ export async function claimQueue(
   { topic, group, storeMark }: Pick<SubscribeOptions, 'topic' | 'group'> & { readonly storeMark: string },
 ): Promise<void> {
   const { storeId, takeovers } = parseMark(storeMark)
-  const own = takeovers * HASHES + createHash('sha256').update(storeId).digest().readUInt32BE()
+  const hash = createHash('sha256').update(storeId).digest().readUIntBE(0, 3)
+  const own = Math.min(takeovers, TAKEOVERS_MAX) * HASHES + hash
   const found = await declare(withChannel, ownerQueue, own)
   if (claimGroup({ topic, group, storeMark: markOf(own) }, [markOf(found)]) === markOf(found)) return
   await withChannel((channel) => channel.queueDelete({ queue: ownerQueue }))
@@ -50,6 +54,6 @@ async function declare(withChannel: WithChannel, queue: string, value: number): 
 }
 
 function markOf(value: number): string {
-  const storeId = (value % HASHES).toString(16).padStart(8, '0')
+  const storeId = (value % HASHES).toString(16).padStart(6, '0')
   return printMark({ storeId, takeovers: Math.floor(value / HASHES) })
 }
