@@ -69,7 +69,7 @@ export interface JobHandle<Output = unknown, Tx = AnyTransaction, Progress = unk
    * A job that no worker has claimed ends at once, and its id is free again. So `cancel` and `start` in one
    * transaction reschedule a job. If an attempt is running, its `signal` aborts, and no further attempt
    * begins. The function of a prefetched job may still be called, but none of its transactions commits.
-   * Whatever the job has already done is not undone, and `onFailure` does not run.
+   * The job's earlier effects stay, and `onFailure` does not run.
    *
    * Without `tx`, the request commits in its own transaction. With `tx`, it takes effect when `tx` commits.
    * If `tx` commits after the result true, the job does not complete.
