@@ -42,11 +42,18 @@ export function buildIfStale() {
  * if there are none, because a check of no files would pass.
  */
 export function filesUnder(folder, ...endings) {
-  const files = readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && endings.some((ending) => entry.name.endsWith(ending)))
+  const files = fileEntriesIn(join(root, folder))
+    .filter((entry) => endings.some((ending) => entry.name.endsWith(ending)))
     .map((entry) => join(entry.parentPath, entry.name).slice(root.length).replaceAll('\\', '/'))
-    .filter((path) => !path.includes('node_modules/'))
     .sort()
   if (files.length === 0) throw new Error(`${folder} has no files that end in "${endings.join('" or "')}"`)
   return files
+}
+
+/** Node's own recursive walk follows links, and bench/node_modules links back to the root. */
+function fileEntriesIn(folder) {
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    if (entry.isFile()) return entry
+    return entry.isDirectory() && entry.name !== 'node_modules' ? fileEntriesIn(join(folder, entry.name)) : []
+  })
 }
