@@ -19,25 +19,30 @@ import { MAX_INPUT_BYTES } from '../../src/work/rows/value.ts'
 
 const FOLDER = new URL('../../src/migrations/', import.meta.url)
 
-/** Each file is the script that a release has printed for tables without a schema. */
-it.each(readdirSync(new URL('versions', import.meta.url)))(
+const DIALECTS = ['postgres', 'sqlite'] as const
+const recorded = (file: string): string => readFileSync(new URL(`versions/${file}`, import.meta.url), 'utf8')
+
+/** The file of version 1 is the whole script that its release has printed for tables without a schema. */
+it.each(DIALECTS)('has the statements that were released as version 1 on %s', (dialect) => {
+  const released = recorded(`1.${dialect}.sql`).replaceAll('--> statement-breakpoint\n', '')
+  const statements = migrations[0]?.[dialect] ?? []
+  const unqualified = statements.map((text) =>
+    text.replaceAll('@schema@.', '').replace(' set search_path = pg_catalog, pg_temp', ''),
+  )
+  expect(released).toContain(`${unqualified.join(';\n')};\n`)
+  // Neither the first statement nor the last is missing.
+  const rest = released.replace(unqualified.join(';\n'), '')
+  expect(rest.match(/create (table|index|trigger) .*"holdfast_\w+"/g)).toEqual([
+    'create table if not exists "holdfast_schema"',
+  ])
+})
+
+/** make-dumps.ts writes these files at a release. */
+it.each(readdirSync(new URL('versions', import.meta.url)).filter((file) => !file.startsWith('1.')))(
   'has the statements that were released in %s',
   (file) => {
     const [version, dialect] = file.split('.') as [string, 'postgres' | 'sqlite']
-    const released = readFileSync(new URL(`versions/${file}`, import.meta.url), 'utf8').replaceAll(
-      '--> statement-breakpoint\n',
-      '',
-    )
-    const statements = migrations[Number(version) - 1]?.[dialect] ?? []
-    const unqualified = statements.map((text) =>
-      text.replaceAll('@schema@.', '').replace(' set search_path = pg_catalog, pg_temp', ''),
-    )
-    expect(released).toContain(`${unqualified.join(';\n')};\n`)
-    // Neither the first statement nor the last is missing.
-    const rest = released.replace(unqualified.join(';\n'), '')
-    expect(rest.match(/create (table|index|trigger) .*"holdfast_\w+"/g)).toEqual([
-      'create table if not exists "holdfast_schema"',
-    ])
+    expect(`${migrations[Number(version) - 1]?.[dialect].join(';\n')};\n`).toBe(recorded(file))
   },
 )
 

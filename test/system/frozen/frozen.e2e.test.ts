@@ -8,8 +8,9 @@ import { expect, it, onTestFinished } from 'vitest'
 import { freshPool } from '#support/postgres'
 import manifest from '../../../package.json' with { type: 'json' }
 import { holdfast as command } from '../../cli/run.ts'
+import { openClub } from './club.ts'
 import { dumps, restore } from './restore.ts'
-import { DAY_MS, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
+import { DAY_MS, note, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
 
 const EVENTS = 'handled dead parked behind unsent delayed later'.split(' ')
 const SHIPPED = 'completed sleeping parent waiting signalled asking retrying delayed crashed new'.split(' ')
@@ -76,7 +77,7 @@ async function finishWork(dump: string, url: string): Promise<void> {
 
   const effects = (await shop.effects()).map(({ what }) => what)
   expect(effects).toContain('report')
-  expect(effects.filter((what) => what !== 'report').sort()).toEqual(
+  expect(effects.filter((what) => what !== 'report' && !String(what).startsWith('club ')).sort()).toEqual(
     [
       ...['given', 'request', 'index last', 'asking cook', 'cancelled cook', 'cancelled withdraw'],
       ...(hasTransfers ? TRANSFERRED : []).flatMap((id) => [`transfer ${id} credit`, `transfer ${id} debit`]),
@@ -99,4 +100,39 @@ async function finishWork(dump: string, url: string): Promise<void> {
   expect((await shop.replica.get('cart', 'ada')).values).toEqual(['soup'])
   await hf.transaction((tx) => shop.replica.put(tx, 'cart', 'ada', 'curry', { context: given.context }))
   expect((await shop.replica.get('cart', 'ada')).values).toEqual(['curry'])
+
+  if (!dump.startsWith('0.1.')) await finishClub(hf, JSON.parse(before.get('club member') as string))
+}
+
+async function finishClub(
+  hf: Holdfast<OwnTransaction>,
+  given: { id: string; sequence: string },
+): Promise<void> {
+  const { hold, digest, members, work, ids, audit, erase } = openClub(hf)
+  await ids.ready()
+  expect(ids.decode(BigInt(given.id)).sequence).toBe(BigInt(given.sequence))
+  expect(ids.decode(await ids.next()).sequence).toBeGreaterThan(BigInt(given.sequence))
+
+  expect(await hold.get('hold ada').progress()).toEqual({ url: 'https://pay.example/ada' })
+  // A process without the saga's code can tell only from the row that it must not simply end it.
+  await createAdmin(hf).run({ action: 'work.cancel', filter: { name: 'hold' } }, { actor: 'ada' })
+
+  await erase('bob')
+  await expect(digest.get('digest bob').result()).rejects.toMatchObject({ code: 'DATA_ERASED' })
+  await audit()
+
+  const roster = members.consumer(
+    'roster',
+    { joined: (tx, member) => note(tx, `club roster ${member}`) },
+    { from: 'beginning' },
+  )
+  await advance(hf.worker([...work, roster]), 2 * DAY_MS)
+
+  const rows = await hf.transaction((tx) => tx.query("select what from effect where what like 'club %'"))
+  const effects = rows.map(({ what }) => String(what).slice('club '.length))
+  expect(effects).toContain('tick ada')
+  expect(effects.filter((what) => what !== 'tick ada').sort()).toEqual([
+    ...['audit', 'audit', 'digest ada', 'digest bob', 'member'],
+    ...['release ada', 'release cy', 'roster ada'],
+  ])
 }

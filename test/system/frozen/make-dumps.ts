@@ -1,12 +1,12 @@
 /**
- * `npx tsx test/system/frozen/make-dumps.ts` writes the dumps of this version. Run it once, before a release. It needs
- * Debian's packages postgresql and sqlite3.
+ * `npx tsx test/system/frozen/make-dumps.ts` writes the dumps of this version, and records the statements of a new
+ * schema version. Run it once, before a release. It needs Debian's packages postgresql and sqlite3.
  *
  * Only the dump of PostgreSQL has two-phase commits, because SQLite cannot prepare a transaction.
  */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { HoldfastError, holdfast } from 'holdfast'
@@ -15,6 +15,8 @@ import { tempFolder } from '#support/files'
 import { debianPostgres, startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 import manifest from '../../../package.json' with { type: 'json' }
+import { migrations } from '../../../src/migrations/index.ts'
+import { fillClub } from './club.ts'
 import { pauseTransfers } from './prepared-branches.ts'
 import { DAY_MS, note, OPTIONS, openShop } from './shop.ts'
 
@@ -37,6 +39,9 @@ async function freeze(dialect: string, url: string, dump: () => string): Promise
   await hf.migrate()
   await hf.transaction((tx) => tx.execute('create table effect (what text, detail text)'))
   await hf.worker([shop.mail]).drain()
+
+  const member = await fillClub(hf)
+  await hf.transaction((tx) => note(tx, 'club member', JSON.stringify(member)))
 
   await shop.request()
   for (const name of ['handled', 'dead', 'parked']) await shop.publish(name)
@@ -82,3 +87,10 @@ await freeze('postgres', server.url, () =>
 const folder = tempFolder('frozen')
 await freeze('sqlite', `sqlite:${folder.file('db')}`, () => output('sqlite3', folder.file('db'), '.dump'))
 folder.remove()
+
+for (const migration of migrations) {
+  for (const dialect of ['postgres', 'sqlite'] as const) {
+    const file = new URL(`../../migrations/versions/${migration.version}.${dialect}.sql`, import.meta.url)
+    if (!existsSync(file)) writeFileSync(file, `${migration[dialect].join(';\n')};\n`)
+  }
+}

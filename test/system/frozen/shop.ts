@@ -17,7 +17,7 @@ import * as v from 'valibot'
 
 export const DAY_MS = 86_400_000
 /** The dumps must outlive many releases. */
-const kept = { retentionMs: 3_650 * DAY_MS }
+export const kept = { retentionMs: 3_650 * DAY_MS }
 const tomorrow = { maxAttempts: 5, initialDelayMs: DAY_MS, maxDelayMs: DAY_MS }
 export const OPTIONS = { once: kept, log: { debug() {}, info() {}, warn() {}, error() {} } }
 /** Values that JSON cannot represent. */
