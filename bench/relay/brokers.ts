@@ -2,6 +2,7 @@
 import { jetstream } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import * as kafka from '@platformatic/kafka'
+import * as apis from '@platformatic/kafka/apis'
 import { type KafkaBroker, kafkaBroker } from 'holdfast/kafka'
 import { natsBroker } from 'holdfast/nats'
 import { rabbitmqBroker } from 'holdfast/rabbitmq'
@@ -36,7 +37,7 @@ export const BROKERS: Readonly<Record<string, BrokerSetup>> = {
     start: async () => (kafkaIsMissing() ? undefined : (await ownKafka())[0]),
     async connect(url) {
       const bootstrapBrokers = [new URL(url).host]
-      const broker = kafkaBroker(kafka, { bootstrapBrokers })
+      const broker = kafkaBroker({ Connection: kafka.Connection, ...apis }, { bootstrapBrokers })
       await broker.declare({ topic: TOPIC })
       const producer = new kafka.Producer({
         clientId: 'bench',

@@ -10,7 +10,9 @@ export interface KafkaAddress {
 const TOPICS = ['orders', 'dispatch', 'answers', 'tickets']
 
 export async function openKafkaQueue(address: KafkaAddress): Promise<Queue & { declare(): Promise<void> }> {
-  const broker = kafkaBroker(await import('@platformatic/kafka'), { ...address, partitions: 4 })
+  const { Connection } = await import('@platformatic/kafka')
+  const apis = await import('@platformatic/kafka/apis')
+  const broker = kafkaBroker({ Connection, ...apis }, { ...address, partitions: 4 })
   return {
     broker,
     async declare() {

@@ -23,7 +23,9 @@ export async function brokerFactory(
   const [scheme, rest = ''] = url.split('://')
   if (scheme === 'kafka') {
     const driver = await loadDriver<Driver>('@platformatic/kafka', 'Kafka')
-    return async () => kafkaBroker(driver, { ...options, bootstrapBrokers: rest.split(',') })
+    // Versions without this subpath export the requests from the module itself.
+    const apis = await loadDriver<Driver>('@platformatic/kafka/apis', 'Kafka').catch(() => ({}))
+    return async () => kafkaBroker({ ...driver, ...apis }, { ...options, bootstrapBrokers: rest.split(',') })
   }
   if (scheme === 'nats' || scheme === 'tls') {
     const { connect, headers } = await loadDriver<Driver>('@nats-io/transport-node', 'NATS')

@@ -45,7 +45,7 @@ export async function openBroker(
   }
   if (url.startsWith('kafka:')) {
     const [driver, { kafkaBroker }] = await Promise.all([
-      import('@platformatic/kafka'),
+      import('./kafka/driver.ts'),
       import('../../../src/messaging/broker/kafka/index.ts'),
     ])
     const broker = kafkaBroker(driver, {

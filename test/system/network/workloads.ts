@@ -70,7 +70,7 @@ const brokers = {
     return rabbitmqBroker(() => new Connection({ url, heartbeat: 10 }), { createTopics: true })
   },
   kafka: async (url: string) =>
-    kafkaBroker(await import('@platformatic/kafka'), {
+    kafkaBroker(await import('../../messaging/broker/kafka/driver.ts'), {
       bootstrapBrokers: [new URL(url).host],
       createTopics: true,
     }),

@@ -60,6 +60,15 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
     text.replaceAll('consumer(region, handlers)', "consumer(region, handlers, { from: 'earliest' })"),
   "Keep large data out of a saga's results and signals": (text) =>
     text.replaceAll('() => renderVideo(order))', '() => renderVideo(order).then(upload))'),
+  "Import Kafka's requests from the driver's subpath": (text) =>
+    text.replaceAll(
+      "import * as driver from '@platformatic/kafka'",
+      [
+        "import { Connection } from '@platformatic/kafka'",
+        "import * as apis from '@platformatic/kafka/apis'",
+        'const driver = { Connection, ...apis }',
+      ].join('\n'),
+    ),
 }
 
 /** Applies every edit to a page, a program or a command. */

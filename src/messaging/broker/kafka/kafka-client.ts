@@ -1,6 +1,6 @@
 /**
  * The parts of `@platformatic/kafka` that this adapter uses: the connection class and the low-level requests.
- * The application passes the module in. These request versions require Kafka 3.1 or later.
+ * The application passes them in. These request versions require Kafka 3.1 or later.
  */
 export type KafkaDriverLike = {
   readonly Connection: new (clientId: string, options: object) => KafkaConnectionLike

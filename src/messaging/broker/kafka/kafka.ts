@@ -132,16 +132,19 @@ export interface KafkaBroker extends Broker {
 }
 
 /**
- * Creates a broker for Apache Kafka. `driver` is the module `@platformatic/kafka`. Connections are opened on
- * first use and closed by `close`.
+ * Creates a broker for Apache Kafka. `driver` has the class `Connection` of `@platformatic/kafka`, and the requests
+ * of its subpath `apis`. If your version has no such subpath, pass the whole module. Connections are opened on first
+ * use and closed by `close`.
  *
  * Guarantee: see `Broker`. `stored` means that all in-sync replicas have the message. Kafka does not check
  * leases, so `publisher` is not used.
  * @throws CONFIG_INVALID for invalid options
  * @example
  * ```ts
- * import * as driver from '@platformatic/kafka'
+ * import { Connection } from '@platformatic/kafka'
+ * import * as apis from '@platformatic/kafka/apis'
  *
+ * const driver = { Connection, ...apis }
  * const hf = holdfast(url, { broker: () => kafkaBroker(driver, { bootstrapBrokers: ['kafka:9092'] }) })
  * ```
  */
@@ -150,7 +153,7 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
   checkArguments(
     'kafkaBroker',
     (typeof driver?.Connection === 'function' && driver.fetchV13 !== undefined) ||
-      'the first argument must be the whole module @platformatic/kafka, version 1.35 or later',
+      'the first argument must be { Connection, ...apis }, from @platformatic/kafka and @platformatic/kafka/apis',
   )
   const settings = resolveOptions('kafkaBroker', Options, options)
   const { bootstrapBrokers, prefix, publishTimeoutMs, clock } = settings

@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
 import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '#support/kafka'
 import { isStopped } from '#support/process-killer'
@@ -11,6 +10,7 @@ import {
   type KafkaOptions,
   kafkaBroker,
 } from '../../../../src/messaging/broker/kafka/index.ts'
+import * as driver from './driver.ts'
 
 /**
  * Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title.

@@ -1,4 +1,3 @@
-/** @module-tag slow */
 import { it } from 'vitest'
 import { followGuide } from '../../../system/docs/follow-guide.ts'
 import { describeKafka, hostOf } from './cluster.ts'

@@ -1,6 +1,5 @@
 /** @module-tag slow */
 import { setImmediate } from 'node:timers/promises'
-import * as driver from '@platformatic/kafka'
 import { assert, expect, it, onTestFinished, vi } from 'vitest'
 import { LONG_WAIT_MS } from '#support/time/limits'
 import { until } from '#support/wait'
@@ -11,6 +10,7 @@ import { freshShop, Order } from '../../../api/messages/shop.ts'
 import { message, randomTopic, range } from '../../../contracts/broker/messages.ts'
 import { readAll } from '../../../contracts/broker/read.ts'
 import { createTopic, describeKafka, hostOf, open } from './cluster.ts'
+import * as driver from './driver.ts'
 
 const NOT_ENOUGH_REPLICAS = 19
 const send = driver.produceV9.api.async

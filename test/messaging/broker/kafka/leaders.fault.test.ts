@@ -1,6 +1,6 @@
 /** @module-tag slow */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { metadataV12 } from '@platformatic/kafka'
+import { metadataV12 } from '@platformatic/kafka/apis'
 import { expect, it } from 'vitest'
 import type { OwnServer } from '#support/servers'
 import { until } from '#support/wait'

@@ -4,7 +4,6 @@ import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import zlib from 'node:zlib'
-import * as driver from '@platformatic/kafka'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { findBinary } from '#support/servers'
 import { until } from '#support/wait'
@@ -24,6 +23,7 @@ import { readAll, readPartition } from '../../../contracts/broker/read.ts'
 import { startDemo } from '../../../system/demo/start-demo.ts'
 import { openForeignClient } from '../foreign-clients.ts'
 import { asOperator, createTopic, describeKafka, hostOf, open, setOffset, whileFrozen } from './cluster.ts'
+import * as driver from './driver.ts'
 
 const { signal } = new AbortController()
 

@@ -1,10 +1,10 @@
 /** A node lets a client use ten seconds' worth of its quota at once, and then does not read its connection for a while. */
 import { randomBytes, randomUUID } from 'node:crypto'
-import * as driver from '@platformatic/kafka'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { freshShop, record } from '../../../api/messages/shop.ts'
 import { asOperator, describeKafka, open } from './cluster.ts'
+import * as driver from './driver.ts'
 
 await describeKafka('Kafka with a quota of 10 kB per second', {}, ({ url }) => {
   async function shopUnder(key: string) {

@@ -2,13 +2,8 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import {
-  AclOperations,
-  AclPermissionTypes,
-  createAclsV3,
-  ResourcePatternTypes,
-  ResourceTypes,
-} from '@platformatic/kafka'
+import { AclOperations, AclPermissionTypes, ResourcePatternTypes, ResourceTypes } from '@platformatic/kafka'
+import { createAclsV3 } from '@platformatic/kafka/apis'
 import { expect, it } from 'vitest'
 import type { KafkaServerOptions } from '#support/kafka'
 import { freePorts } from '#support/ports'
