@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import zlib from 'node:zlib'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { findBinary } from '#support/servers'
 import { until } from '#support/wait'
@@ -54,20 +53,19 @@ async function fill(broker: Broker, topic: string, count: number): Promise<Messa
   return batch
 }
 
-/** Appends one record in the framing of snappy-java, which version 1 of the driver cannot read. */
-async function produceJavaSnappy(url: string, topic: string): Promise<void> {
-  const { snappy } = driver.compressionsAlgorithms
-  const { compressSync } = snappy
-  const framed = vi.spyOn(snappy, 'compressSync').mockImplementation((plain) => {
-    const block = compressSync(plain)
-    const head = Buffer.from('82534e4150505900000000010000000100000000', 'hex')
-    head.writeInt32BE(block.length, 16)
-    return Buffer.concat([head, block])
+/** Before 2.15, the driver fails in this way on the framing of snappy-java. */
+function failOnSnappy(): void {
+  const spy = vi.spyOn(driver.compressionsAlgorithms.snappy, 'decompressSync').mockImplementation(() => {
+    throw Object.assign(new Error('unreachable'), { name: 'RuntimeError' })
   })
+  onTestFinished(() => spy.mockRestore())
+}
+
+/** Appends one record that the driver cannot read for the rest of the test. */
+async function produceUnreadable(url: string, topic: string): Promise<void> {
+  failOnSnappy()
   const records = [{ topic: topic, value: Buffer.from('1') }]
-  await asOperator(url, (c) =>
-    driver.produceV9.api.async(c, -1, 30_000, records, { compression: 'snappy' }),
-  ).finally(() => framed.mockRestore())
+  await asOperator(url, (c) => driver.produceV9.api.async(c, -1, 30_000, records, { compression: 'snappy' }))
 }
 
 function countConnections() {
@@ -260,7 +258,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
     ])
   })
 
-  const codecs = ['gzip', 'lz4', ...('zstdDecompressSync' in zlib ? ['zstd'] : [])]
+  const codecs = ['gzip', 'lz4', 'snappy', 'zstd']
   it.each(codecs)('reads records that Java has compressed with %s', async (codec) => {
     const { broker, topic } = createFixture()
     await createTopic(url, topic, { 'compression.type': codec })
@@ -271,13 +269,14 @@ await describeKafka('Kafka with one node', { change }, (node) => {
   it('explains the fix if the driver cannot decompress a batch', async () => {
     const { broker, topic } = createFixture()
     await createTopic(url, topic, { 'compression.type': 'snappy' })
+    failOnSnappy()
     await expect(drain(broker, topic)).rejects.toThrow('needs @platformatic/kafka 2.15')
   })
 
   it('delivers up to a batch that it cannot decompress, and lets an operator skip that batch', async () => {
     const { broker, topic } = createFixture()
     const before = [...(await fill(broker, topic, 2)), ...(await fill(broker, topic, 2))]
-    await produceJavaSnappy(url, topic)
+    await produceUnreadable(url, topic)
     const after = await fill(broker, topic, 2)
     const received: Message[] = []
     const { done } = await broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 50 }, (delivery) => {
@@ -295,7 +294,7 @@ await describeKafka('Kafka with one node', { change }, (node) => {
   it('starts at the end even if it cannot decompress the last batch', async () => {
     const { broker, topic } = createFixture()
     await fill(broker, topic, 1)
-    await produceJavaSnappy(url, topic)
+    await produceUnreadable(url, topic)
     expect(await drain(broker, topic, 'latest')).toEqual([])
     await asOperator(url, (c) => driver.deleteGroupsV2.api.async(c, ['g']))
     expect(await drain(open(url), topic, 'latest')).toEqual([])
