@@ -1,4 +1,5 @@
 import { HoldfastError, isPermanent } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 import type { LockEngine } from './engine.ts'
 
 /** Returns the error to report if a retry cannot fix `error`. Returns undefined if a retry may succeed. */
@@ -10,8 +11,7 @@ export function nonRetryableError(engine: LockEngine, error: unknown): Error | u
 export type Diagnoses = readonly (readonly [message: RegExp, reason: string, remedy: string])[]
 
 export function diagnoseEngineError(engine: string, diagnoses: Diagnoses, cause: unknown): Error | undefined {
-  const found =
-    cause instanceof Error ? diagnoses.find(([message]) => message.test(cause.message)) : undefined
+  const found = isError(cause) ? diagnoses.find(([message]) => message.test(cause.message)) : undefined
   if (found === undefined) return undefined
   const [, reason, remedy] = found
   return new HoldfastError('LOCK_ENGINE_UNUSABLE', { engine, reason, remedy }, { cause })

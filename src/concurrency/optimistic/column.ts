@@ -2,7 +2,9 @@
  * The SQL for a version column. The Python package must compute the same versions, because Python and
  * TypeScript services can update the same table.
  */
+
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import { evaluatedOnce } from '../../store/sql/planner.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
@@ -162,7 +164,7 @@ export function* queryColumn<R extends object>(
   try {
     return yield* query<R>(tx, statement)
   } catch (cause) {
-    if (!isHoldfastError(cause, 'STATEMENT_FAILED') || !(cause.cause instanceof Error)) throw cause
+    if (!isHoldfastError(cause, 'STATEMENT_FAILED') || !isError(cause.cause)) throw cause
     const { sqlState } = cause.details
     const { message } = cause.cause
     if (sqlState === '42883' && message.endsWith(' = numeric'))

@@ -1,4 +1,5 @@
 import { ERRORS, type ErrorCode, type ErrorDetails, type ErrorKind, type Outcome } from './error-table.ts'
+import { isError } from './thrown.ts'
 
 export type { ErrorCode, ErrorDetails, Outcome, PayloadIssue } from './error-table.ts'
 
@@ -90,7 +91,7 @@ const RETRIABLE: ReadonlySet<string> = new Set(['SERIALIZATION_FAILURE', 'DEADLO
  * ROW_LOCKED is not retried even if its cause is STORE_BUSY.
  */
 export function isRetriable(error: unknown): boolean {
-  for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++) {
+  for (let e = error, depth = 0; isError(e) && depth < 8; e = e.cause, depth++) {
     if (isHoldfastError(e)) return RETRIABLE.has(e.code)
   }
   return false

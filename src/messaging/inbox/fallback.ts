@@ -7,7 +7,7 @@
  */
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { mustNotRunAgain } from '../../core/errors/errors.ts'
-import { DEPTH_MAX } from '../../core/errors/thrown.ts'
+import { DEPTH_MAX, isError } from '../../core/errors/thrown.ts'
 import type { Transaction } from '../../store/store.ts'
 
 export type Fallback = (tx: Transaction) => Promise<void>
@@ -38,11 +38,7 @@ export async function runOrFallBack<T>(transaction: (fallback?: Fallback) => Pro
  * wrapped the error.
  */
 function fallbackOf(thrown: unknown): Fallback | undefined {
-  for (
-    let error = thrown, depth = 0;
-    error instanceof Error && depth < DEPTH_MAX;
-    error = error.cause, depth++
-  ) {
+  for (let error = thrown, depth = 0; isError(error) && depth < DEPTH_MAX; error = error.cause, depth++) {
     // Do not run a fallback after such an error, because some of the handler's writes may have committed.
     if (mustNotRunAgain(error as unknown)) return undefined
     if (FALLBACK in error) return error[FALLBACK] as Fallback

@@ -23,7 +23,7 @@ import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import type { Log, LogFields } from '../../core/diagnostics/log.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
-import { toInspectable } from '../../core/errors/thrown.ts'
+import { isError, toInspectable } from '../../core/errors/thrown.ts'
 import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { deferred } from '../../core/time/deferred.ts'
@@ -308,7 +308,7 @@ export class BackgroundPart implements Background {
 function describe(thrown: unknown): string {
   const error = toInspectable(thrown)
   if (isHoldfastError(error)) return `${error.code}: ${errorText(error)}`
-  return error instanceof Error ? `${error.name}: ${errorText(error)}` : errorText(error)
+  return isError(error) ? `${error.name}: ${errorText(error)}` : errorText(error)
 }
 
 function isReasonOf(error: unknown, ...signals: readonly AbortSignal[]): boolean {

@@ -2,7 +2,9 @@
  * Determines what an error from the server proves about the server's state, and about the outcome of a COMMIT
  * or of an autocommit statement.
  */
+
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 
 /**
  * True if the server has run out of disk space, memory or another resource, and has kept the session. It has then rolled back:
@@ -44,7 +46,7 @@ export const TOO_SLOW_STATES: readonly string[] = ['25P03', '25P04']
 
 /** Returns true if PostgreSQL has ended the connection because this transaction exceeded a timeout. */
 export function isTooSlow(error: unknown): boolean {
-  for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++)
+  for (let e = error, depth = 0; isError(e) && depth < 8; e = e.cause, depth++)
     if (TOO_SLOW_STATES.includes((e as { code?: string }).code ?? '')) return true
   return false
 }

@@ -1,3 +1,4 @@
+import { isError } from '../../core/errors/thrown.ts'
 import { isFromServer } from '../engine/server-refusal.ts'
 
 /** The members in which libraries keep the error of their driver, or parts of it. */
@@ -40,8 +41,7 @@ export function driverErrorOf(error: unknown): unknown {
   let isLost = false
   for (let depth = 0; inner !== undefined && Object(inner) === inner && depth < MAX_DEPTH; depth++) {
     if (inner.outcome !== undefined) return error
-    if ((isFromServer(inner) || /^SQLITE_/.test(String(inner.code))) && (inner as unknown) instanceof Error)
-      return inner
+    if ((isFromServer(inner) || /^SQLITE_/.test(String(inner.code))) && isError(inner)) return inner
     // Prisma keeps the code and the message, and the severity unless it knows the code. P2034 is its code for a conflict.
     const code = inner.originalCode ?? inner.meta?.code ?? (inner.code === 'P2034' ? '40001' : undefined)
     if (typeof code === 'string' && /^(?:SQLITE_|[\dA-Z]{5}$)/.test(code)) {

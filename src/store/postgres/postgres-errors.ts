@@ -1,6 +1,7 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { type ErrorDetails, HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 import { isMalformed, whyMalformed } from '../../core/validation/connection-string.ts'
 import { addressIn } from '../engine/address-in.ts'
 import { hasRolledBack, isFromServer, mayHaveEndedSession } from '../engine/server-refusal.ts'
@@ -187,7 +188,7 @@ function lossError(error: PgErrorLike, phase: RequestPhase): Error {
 
 /** Translates an error of `pg` to a HoldfastError. With `pool`, a failure to connect names its server. */
 export function translatePostgresError(error: unknown, phase: RequestPhase, pool?: PgPoolLike): unknown {
-  if (!(error instanceof Error) || isHoldfastError(error)) return error
+  if (!isError(error) || isHoldfastError(error)) return error
   // Holdfast could not validate this connection string earlier, because the application created the pool.
   // Omit the driver's error, because it may quote the password.
   if (phase === 'connect' && isMalformed(pool?.options?.connectionString))

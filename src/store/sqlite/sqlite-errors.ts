@@ -1,5 +1,6 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 import { MOVED_MESSAGE } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 
@@ -62,7 +63,7 @@ const TABLE: Readonly<Record<number, ErrorFactory>> = {
 
 /** Returns the extended result code, or undefined if `error` did not come from SQLite. */
 function resultCode(error: unknown): number | undefined {
-  if (!(error instanceof Error)) return undefined
+  if (!isError(error)) return undefined
   const { rawCode, errcode, code, message } = error as SqliteErrorLike
   return rawCode ?? errcode ?? codeOfName(code ?? '') ?? codeOfOpening(message)
 }

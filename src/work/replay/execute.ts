@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isError } from '../../core/errors/thrown.ts'
 import { CRASHES_MAX } from '../rows/holders.ts'
 import type { Reason } from '../rows/rows.ts'
 import { encodeWorkResult } from '../rows/value.ts'
@@ -180,7 +181,7 @@ function reasonOf({ sagaCalls, env }: WorkRun, thrown: unknown): Reason {
   // instead of the SAGA_STEP_FAILED that wraps it.
   const isWrapped = env.definition.kind === 'schedule' && isHoldfastError(thrown, 'SAGA_STEP_FAILED')
   const record = recordError(isWrapped ? thrown.cause : thrown)
-  for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
+  for (let error = thrown, depth = 0; isError(error) && depth < CAUSES_MAX; depth++) {
     const position = sagaCalls.thrownBy.get(error)
     if (position !== undefined) return { ...record, position }
     error = error instanceof AggregateError ? error.errors[0] : error.cause

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { isError } from '../../../core/errors/thrown.ts'
 import type { RedisLike } from './redis-client.ts'
 
 /** A Lua script that is called by its hash. The full text is sent only if the server has not cached it. */
@@ -15,7 +16,7 @@ export class Script {
 
   run(client: RedisLike, args: readonly (string | number)[]): Promise<unknown> {
     return client.evalsha(this.#sha, this.#keys, ...args).catch((error: unknown) => {
-      if (!(error instanceof Error) || !error.message.startsWith('NOSCRIPT')) throw error
+      if (!isError(error) || !error.message.startsWith('NOSCRIPT')) throw error
       return client.eval(this.#text, this.#keys, ...args)
     })
   }

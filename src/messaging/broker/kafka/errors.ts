@@ -1,4 +1,5 @@
 import { errorText } from '../../../core/errors/error-text.ts'
+import { isError } from '../../../core/errors/thrown.ts'
 
 /** @see https://kafka.apache.org/protocol#protocol_error_codes */
 export const CODES = {
@@ -60,7 +61,7 @@ export function isUnreadable(error: unknown): boolean {
  * invalid certificate or a wrong password.
  */
 export function explainKafkaError(error: unknown): string {
-  if (!(error instanceof Error)) return errorText(error)
+  if (!isError(error)) return errorText(error)
   // The driver decompresses in WebAssembly, whose errors do not have a useful message.
   if (error.name === 'RuntimeError')
     return "cannot decompress a record batch; Java's snappy format needs @platformatic/kafka 2.15 or later"
