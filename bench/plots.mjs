@@ -2,8 +2,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 
 const { setup, rows } = JSON.parse(readFileSync(new URL('results.json', import.meta.url), 'utf8'))
-const growth = JSON.parse(readFileSync(new URL('growth/results.json', import.meta.url), 'utf8'))
-rows.push(...growth.map((row) => ({ bench: 'growth', ...row })))
 
 /** For each file: the benchmark, its metric and the title. */
 const PLOTS = {
@@ -11,26 +9,16 @@ const PLOTS = {
   'messages/drain': ['messages', 'drain perSecond', 'Drain a backlog of messages'],
   'messages/latency': ['messages', 'latency p50', 'Median latency, one message a second'],
   'messages/idle': ['messages', 'idle roundTrips', 'Round trips of 13 idle consumers', 'lower'],
-  'snapshot/first': ['growth', 'snapshot, first events', 'An event on a fresh database', 'lower'],
-  'snapshot/last': ['growth', 'snapshot, last events', 'After 60,000 events under a snapshot', 'lower'],
   'sagas/empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
   'sagas/single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
   'sagas/rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
   'sagas/waiting': ['saga', '3 waiting steps, 100 at a time', '3 steps of 100 ms, 100 sagas at once'],
-  'jobs/fleet-4': ['jobs', 'fleet of 4, 0 ms added', '4 jobs of 2 s on 4 workers'],
-  'jobs/fleet-8': ['jobs', 'fleet of 8, 0 ms added', '8 jobs of 2 s on 8 workers'],
   'jobs/fleet-24': ['jobs', 'fleet of 24, 0 ms added', '24 jobs of 2 s on 24 workers'],
-  'jobs/fleet-24-distant': ['jobs', 'fleet of 24, 2 ms added', '24 workers, 2 ms per round trip'],
   'jobs/backlog': ['jobs', 'backlog, 0 ms added', 'A backlog of empty jobs'],
   'jobs/backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
-  'jobs/kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
   'jobs/single': ['jobs', 'single starts', 'Jobs that are started one by one'],
   'locks/redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
-  'locks/redis-contended': ['locks', 'redis, 8 processes', 'Locks in Redis, 8 processes'],
-  'locks/redis-p99': ['locks', 'redis, 8 processes, wait p99', 'p99 wait in Redis, 8 processes'],
-  'locks/redis-wait': ['locks', 'redis, 8 processes, longest wait', 'Longest wait in Redis, 8 processes'],
   'locks/postgres': ['locks', 'postgres, uncontended', 'Locks in PostgreSQL, 1 client'],
-  'locks/postgres-contended': ['locks', 'postgres, 8 processes', 'Locks in PostgreSQL, 8 processes'],
   'two-phase/single': ['two-phase', 'two-phase, 1 at a time', 'Two-phase commits, 1 at a time'],
   'two-phase/many': ['two-phase', 'two-phase, 16 at a time', 'Two-phase commits, 16 at a time'],
   'replicas/first-time': ['replicas', 'first sync: time', 'First sync of 100,000 records'],
@@ -40,7 +28,7 @@ const PLOTS = {
 }
 
 /** For each unit that is not a rate: its name. Less of it is better. */
-const COSTS = { ms: 'milliseconds', pages: 'pages per event', MiB: 'MiB', µs: 'microseconds' }
+const COSTS = { ms: 'milliseconds', MiB: 'MiB', µs: 'microseconds' }
 
 const LABELS = {
   holdfast: 'Holdfast',

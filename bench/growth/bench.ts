@@ -1,4 +1,3 @@
-import { writeFileSync } from 'node:fs'
 import { Logger, makeWorkerUtils, run } from 'graphile-worker'
 import { PgBoss } from 'pg-boss'
 import {
@@ -88,11 +87,6 @@ export const bench: Bench = {
             note('snapshot, last events', 'pages', last, undefined, system)
             if (system === 'holdfast') note('snapshot, growth', 'times', last / first, 3)
           })
-        if (scale === 1)
-          writeFileSync(
-            new URL('results.json', import.meta.url),
-            `${JSON.stringify(toRows(samples), null, 2)}\n`,
-          )
       },
       async backup() {
         const { first, last } = await on((url) => jobsUnderSnapshot(url, Math.ceil(100_000 * scale)))
