@@ -7,6 +7,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
 import { guardKnex } from './knex-writes.ts'
+import { checkBeforeKnexCommits } from './manual-transactions.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 
 /**
@@ -32,7 +33,7 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
   )
   const database = databaseOfKnex(knex)
   guardKnex(knex, knex.client)
-  watchOwnTransactions(knex.client, 'transaction')
+  watchOwnTransactions(knex.client, 'transaction', { onGuarded: checkBeforeKnexCommits })
   // This object identifies the Knex instance in `find`, because the instance shares it with its transactions
   // and with the copies that `withUserParams` makes.
   const { connection } = knex.client.config

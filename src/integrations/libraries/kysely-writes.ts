@@ -5,6 +5,7 @@
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { COPYING, type KyselyHandle } from './kysely-transaction.ts'
+import { watchManualTransactions } from './manual-transactions.ts'
 import { addRoot, callbackOn, guardMethods, refusalOf, rootsOf } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { wrapOnce } from './wrap-once.ts'
@@ -47,14 +48,22 @@ function bypassedBy(executor: object): OwnScope | undefined {
 
 const readOnly = sharedByCopies('kysely.readOnly', () => new WeakSet<object>())
 
-/** Tracks the application's own transactions. `example` is a result of `db.transaction()`, which hides its options. */
-export function watchKyselyTransactions(example: object): void {
+/** Tracks the application's own transactions. Kysely has had `startTransaction` since version 0.28. */
+export function watchKyselyTransactions(db: { transaction(): object; startTransaction?(): object }): void {
+  const isReadOnly = (builder: object) => readOnly.has(builder)
+  watchOwnTransactions(watchAccessMode(db.transaction()), 'execute', { isReadOnly })
+  const manual = db.startTransaction?.()
+  if (manual !== undefined) watchManualTransactions(watchAccessMode(manual), 'execute', isReadOnly)
+}
+
+/** A builder hides its options. Returns the prototype of `example`. */
+function watchAccessMode(example: object): object {
   const builders = Object.getPrototypeOf(example)
-  watchOwnTransactions(builders, 'execute', { isReadOnly: (builder) => readOnly.has(builder) })
   for (const method of ['setAccessMode', 'setIsolationLevel'])
     wrapOnce('own transactions', builders, method, (call, self, given) => {
       const copy = call(self, given) as object
       if (method === 'setAccessMode' ? given[0] === 'read only' : readOnly.has(self)) readOnly.add(copy)
       return copy
     })
+  return builders
 }

@@ -56,7 +56,7 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
   trackTransactionEnds(root)
   guardKyselyWrites(root, root)
   if (isPgPool(options?.pool)) guardPgPool(root, options.pool)
-  watchKyselyTransactions(db.transaction())
+  watchKyselyTransactions(db)
   return connect<Tx>(
     {
       name: 'Kysely',

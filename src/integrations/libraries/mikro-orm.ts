@@ -11,6 +11,7 @@ import { type KnexTransaction, ofKnex, queryKnex } from './knex-transaction.ts'
 import { guardKnex } from './knex-writes.ts'
 import { guardKysely, type KyselyHandle, ofKysely, queryKysely } from './kysely-transaction.ts'
 import { guardKyselyWrites } from './kysely-writes.ts'
+import { watchManualTransactions } from './manual-transactions.ts'
 import { type ManagerWithEntities, watchEntities } from './mikro-orm-entities.ts'
 import { addRoot, callbackOn, outsideWriteError } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
@@ -97,6 +98,9 @@ export function holdfast<Em extends { transactional: unknown }>(
   const isUtc = database === 'postgres' && root.getPlatform().getTimezone() === 'Z'
   const entityChecks = new WeakMap<Manager, (tx: Manager) => void>()
   watchOwnTransactions(definerOf(root, 'transactional'), 'transactional')
+  watchManualTransactions(definerOf(root, 'begin'), 'begin', (em) =>
+    Boolean((em as Manager).getTransactionContext()),
+  )
   if (database === 'sqlite') refuseSecondTransactions(root)
   // This includes the transaction of a flush, which has no callback to fence.
   wrapOnce('unfenced writes', root.getConnection(), 'execute', (call, self, given) => {

@@ -9,13 +9,15 @@ interface Reading {
   readonly isReadOnly?: (self: object) => boolean
   /** Returns the object that the application passes to Holdfast as `tx`. By default, it is the callback's argument. */
   readonly txOf?: () => object
+  /** See `runLibraryTransaction`. */
+  readonly onGuarded?: (tx: object, check: () => Promise<void>) => void
 }
 
 /** Tracks the application's own transactions. `target[method]` runs a callback in one, and may also take options. */
 export function watchOwnTransactions(
   target: object,
   method: string,
-  { isReadOnly, txOf }: Reading = {},
+  { isReadOnly, txOf, onGuarded }: Reading = {},
 ): void {
   wrapOnce('own transactions', target, method, (call, self, given) => {
     const at = given.findIndex((one) => typeof one === 'function')
@@ -23,11 +25,11 @@ export function watchOwnTransactions(
     const reads = isReadOnly?.(self) ?? given.some(saysReadOnly)
     const work = asOwnCallback(given[at] as Method, reads, txOf)
     const open = (callback: Method) => call(self, given.with(at, callback))
-    return reads ? open(work) : runLibraryTransaction(open, work, txOf)
+    return reads ? open(work) : runLibraryTransaction(open, work, txOf, onGuarded)
   })
 }
 
-function saysReadOnly(options: unknown): boolean {
+export function saysReadOnly(options: unknown): boolean {
   const { readOnly, accessMode = options } = Object(options)
   return readOnly === true || (typeof accessMode === 'string' && /\bread only\b/i.test(accessMode))
 }

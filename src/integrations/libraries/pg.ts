@@ -9,6 +9,7 @@ import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { guardPg } from './drivers.ts'
+import { watchPgBegins } from './manual-transactions.ts'
 import { guardPgPool } from './outside-writes.ts'
 
 const clientsOfPool = sharedByCopies('clientsOfPool', () => new WeakMap<object, WeakSet<object>>())
@@ -40,6 +41,7 @@ export function holdfast(
   )
   const clients = clientsOf(pool)
   guardPgPool(pool, pool)
+  watchPgBegins(pool)
   return connect<PoolClient>(
     {
       name: 'pg',

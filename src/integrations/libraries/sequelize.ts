@@ -8,6 +8,7 @@ import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
 import { forbidsWrites } from '../../store/transaction/outside-write.ts'
+import { watchManualTransactions } from './manual-transactions.ts'
 import { addRoot, callbackOn, openedBy, outsideWriteError, refusalOf } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { lostLock } from './unfenced-writes.ts'
@@ -77,6 +78,7 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     query: 'function',
   })
   watchOwnTransactions(root, 'transaction')
+  watchManualTransactions(root, 'transaction', (_, [options]) => Boolean(Object(options).transaction))
   const roots = addRoot(root, root)
   if (roots !== undefined) {
     root.addHook('beforeQuery', (options, query) => guardQuery(roots, options, query))

@@ -6,6 +6,7 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { isSyncSqlite } from '../../store/orm/drivers.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reopen } from './drivers.ts'
+import { watchSqliteBegins } from './manual-transactions.ts'
 import { guardSqlite } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 
@@ -35,6 +36,7 @@ export function holdfast<Db extends SqliteDatabaseLike>(
   )
   guardSqlite(db, db)
   watchOwnTransactions(db, 'transaction', { txOf: () => db })
+  watchSqliteBegins(db)
   return connect<Db>(
     {
       name: 'SQLite',

@@ -13,10 +13,11 @@ import { watch } from '../../store/orm/watch.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { reopen } from './drivers.ts'
+import { watchManualTransactions } from './manual-transactions.ts'
 import { addRoot, callbackOn, guardMethods, isUsedBy } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { lostLock } from './unfenced-writes.ts'
-import { definerOf, wrap } from './wrap-once.ts'
+import { definerOf, wrap, wrapOnce } from './wrap-once.ts'
 
 const name = 'TypeORM'
 
@@ -66,7 +67,7 @@ export function holdfast(
   if (type !== 'postgres' && type !== 'better-sqlite3') throw unsupported(name)
   const root = source as DataSource & { readonly driver: Driver }
   guardRunners(root)
-  watchOwnTransactions(definerOf(source.manager, 'transaction'), 'transaction')
+  watchTransactions(source)
   const onDriver: Partial<BuiltInAdapter<EntityManager>> =
     type === 'postgres'
       ? {
@@ -96,6 +97,28 @@ export function holdfast(
       },
     },
     options,
+  )
+}
+
+/** True while `transaction(callback)` calls `startTransaction`, which must not fence that transaction a second time. */
+let hasCallback = false
+
+function watchTransactions(source: DataSource): void {
+  const managers = definerOf(source.manager, 'transaction')
+  wrapOnce('has callback', managers, 'transaction', (call, self, given) => {
+    hasCallback = true
+    try {
+      return call(self, given)
+    } finally {
+      hasCallback = false
+    }
+  })
+  watchOwnTransactions(managers, 'transaction')
+  const runners = definerOf(source.driver.createQueryRunner('master'), 'startTransaction')
+  watchManualTransactions(
+    runners,
+    'startTransaction',
+    (runner) => hasCallback || (runner as Runner).isTransactionActive,
   )
 }
 

@@ -1,10 +1,13 @@
-/** Runs the automatic fence around the callback of a transaction that the application has opened with its library. */
+/** Runs the automatic fence in a transaction that the application has opened with its library. */
 
 import { callIn, stepsIn } from '../../store/orm/call-in.ts'
 import { engineOf, isSameDatabase } from '../../store/orm/engine-of.ts'
+import type { LibraryLink } from '../../store/orm/link.ts'
+import { findOpen } from '../../store/orm/own-transactions.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
 import type { LibraryGuard, LibraryTransaction } from '../../store/transaction/guard.ts'
+import { runChecks } from '../../store/transaction/library-transaction.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
 import type { Scope } from '../../store/transaction/scope.ts'
 import { checkBriefly } from '../../store/transaction/second-connection.ts'
@@ -14,10 +17,23 @@ import { AutomaticFence, type Holding } from './automatic-fence.ts'
 export function libraryGuard(holding: Holding, store: Store): LibraryGuard | undefined {
   if (!mayBeOwn(store)) return undefined
   const fence = new AutomaticFence(holding, store)
-  return {
-    prepare: () => (store.dialect.singleWriter ? undefined : fence.prepare(false)),
-    begin: (own) => void attach(own, { store, fence, isLate: false }),
+  const prepare = () => (store.dialect.singleWriter ? undefined : fence.prepare(false))
+  const begin = (own: LibraryTransaction) => attach(own, { store, fence, isLate: false })
+
+  // BEGIN takes no snapshot, so the token can still be recorded after it.
+  function follow(tx: object): Promise<void> | undefined {
+    const found = findOpen(store, tx)
+    if (found === undefined) return undefined
+    const own: LibraryTransaction = { tx, hasEnded: true, checks: [], atEnd: [] }
+    if (found.link === undefined) return begin(own)
+    const link = found.link()
+    const begun = Promise.resolve(prepare()).then(() => begin(own))
+    const delayCommit = ({ gate }: LibraryLink) => gate.beforeCommit(() => begun.then(() => runChecks(own)))
+    const delayed = link instanceof Promise ? link.then(delayCommit) : delayCommit(link)
+    return Promise.allSettled([delayed, begun]).then(() => {})
   }
+
+  return { prepare, begin, follow }
 }
 
 /** Fences a transaction in which the lock was acquired. */

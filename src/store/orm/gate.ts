@@ -13,8 +13,9 @@
  *   wait for calls that run application code, because that code may have sent the SAVEPOINT.
  * - PostgreSQL answers the COMMIT of a failed transaction with ROLLBACK, and most libraries report success. So if a
  *   call has written and a statement has failed since, COMMIT first asks the server, and rejects if it would roll back.
+ * - COMMIT runs the checks that were passed to `beforeCommit`, such as the fence of a lock, and rejects if one fails.
  *
- * If every call is awaited, no statement waits. gate-states.ts has the states and their transitions.
+ * If every call is awaited, no other statement waits. gate-states.ts has the states and their transitions.
  */
 
 import { setImmediate } from 'node:timers/promises'
@@ -87,6 +88,7 @@ export class CommitGate {
    */
   readonly #liftedBy = new Map<AccessEvent, Promise<unknown>>()
   #hooks: (() => void)[] = []
+  #checks: (() => Promise<void>)[] = []
   /** Sends a statement that fails if the transaction has failed. Set once COMMIT has a reason to ask. */
   #probe: (() => Promise<unknown>) | undefined
   #held: Promise<unknown> | undefined
@@ -154,6 +156,11 @@ export class CommitGate {
     this.#access = nextAccess(this.#access, event)
   }
 
+  /** Makes the COMMIT of the open transaction wait for `check`, and roll back if that rejects. */
+  beforeCommit(check: () => Promise<void>): void {
+    this.#checks.push(check)
+  }
+
   afterCommit(hook: () => void): void {
     this.#hooks.push(hook)
   }
@@ -189,7 +196,7 @@ export class CommitGate {
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#phase === 'refused' || this.calls.size + this.#hooks.length > 0)
       return false
-    if (this.#mustProbe(control)) return false
+    if (this.#mustAsk(control)) return false
     this.#note(control)
     return true
   }
@@ -214,7 +221,7 @@ export class CommitGate {
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
       return this.#held.then(() => this.pass(control, send, rollBack))
     if (control === undefined) return send()
-    if (this.#awaitedBy(control).length === 0 && !this.#mustProbe(control))
+    if (this.#awaitedBy(control).length === 0 && !this.#mustAsk(control))
       return this.#forward(control, send, rollBack)
     const previous = this.#held
     const passed = within(systemClock, WAIT_MAX_MS, this.#settle(control), transactionEndedError).then(
@@ -229,8 +236,13 @@ export class CommitGate {
     return passed
   }
 
-  #mustProbe({ kind }: Control): boolean {
-    return kind === 'commit' && this.#probe !== undefined && this.lateUndo === undefined
+  /** True if the statement must wait for a probe or a check. */
+  #mustAsk({ kind }: Control): boolean {
+    return kind === 'commit' && (this.#dueProbe !== undefined || this.#checks.length > 0)
+  }
+
+  get #dueProbe(): (() => Promise<unknown>) | undefined {
+    return this.lateUndo === undefined ? this.#probe : undefined
   }
 
   #hasCallback(): boolean {
@@ -255,11 +267,12 @@ export class CommitGate {
       await setImmediate()
       if (this.isOver) throw transactionEndedError()
     }
-    if (!this.#mustProbe(control) || this.#unhandledFailure() !== undefined) return
+    if (!this.#mustAsk(control) || this.#unhandledFailure() !== undefined) return
     // COMMIT itself reports any other error, such as a lost connection.
-    const cause = await this.#probe?.().catch((error: unknown) => error)
+    const cause = await this.#dueProbe?.().catch((error: unknown) => error)
     if (Object(cause).code === IN_FAILED_TRANSACTION)
       throw new HoldfastError('TRANSACTION_ABORTED', undefined, { cause })
+    for (const check of this.#checks) await check()
   }
 
   #unhandledFailure(): { readonly error: unknown } | undefined {
@@ -316,6 +329,7 @@ export class CommitGate {
       this.lateUndo = this.onFailure = this.#probe = undefined
       this.calls.clear()
       this.#hooks = []
+      this.#checks = []
     }
     if (hasMore) this.#movePhase('lose-track')
     for (const call of this.calls) {

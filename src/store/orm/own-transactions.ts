@@ -52,13 +52,18 @@ function isEager(value: unknown): value is Promise<unknown> {
 
 /** Some libraries let a callback commit by itself, and continue afterwards. */
 function isOpenOn(store: Store, tx: object): boolean {
+  const found = findOpen(store, tx)
+  if (found === undefined || found.link !== undefined) return found !== undefined
+  const { inTransaction, isTransaction } = Object(found.client)
+  return Boolean(inTransaction ?? isTransaction)
+}
+
+/** Returns undefined if `tx` is not on the database of `store`, or if its library knows that no transaction is open. */
+export function findOpen(store: Store, tx: object): DetectedTransaction | undefined {
   try {
-    const found: DetectedTransaction | undefined = engineOf(store)?.library?.find(tx)
-    if (found === undefined || found.link !== undefined) return found !== undefined
-    const { inTransaction, isTransaction } = Object(found.client)
-    return Boolean(inTransaction ?? isTransaction)
+    return engineOf(store)?.library?.find(tx)
   } catch (error) {
-    if (isNoTransaction(error)) return false
+    if (isNoTransaction(error)) return undefined
     throw error
   }
 }

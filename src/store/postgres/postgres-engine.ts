@@ -7,6 +7,7 @@ import type {
   Session,
   Statements,
 } from '../engine/engine.ts'
+import { sessionClients } from '../engine/session-clients.ts'
 import { PrioritySemaphore } from '../priority-semaphore.ts'
 import { runAsCallbackOf } from '../transaction/enclosing-scope.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
@@ -91,6 +92,7 @@ export class PostgresEngine implements Engine {
       const client = await runAsCallbackOf(undefined, () =>
         options.urgent ? this.#urgent.connect(options.deadline) : this.pool.connect(),
       )
+      sessionClients.add(client)
       return new PostgresSession(client, this.pool, this.#options, options, leave)
     } catch (error) {
       leave()

@@ -19,6 +19,11 @@ export interface LibraryGuard {
   prepare(): Promise<void> | undefined
   /** Runs before the callback, which does not wait for it. */
   begin(own: LibraryTransaction): void
+  /**
+   * Replaces both for a transaction that has no callback, and is already open. Its first read must wait for the result.
+   * COMMIT reports a failure, except on a synchronous connection, where this call throws it.
+   */
+  follow(tx: object): Promise<void> | undefined
 }
 
 export interface LibraryTransaction {

@@ -1,6 +1,7 @@
 /**
  * Lets locks take part in a transaction that the application opens with its database library, as in
- * `db.transaction(callback)`. Holdfast sends neither its BEGIN nor its COMMIT, so it works around the callback.
+ * `db.transaction(callback)`. Holdfast sends neither its BEGIN nor its COMMIT, so it works around the callback, or
+ * delays the COMMIT if there is no callback.
  */
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
@@ -20,13 +21,15 @@ export function enclosingLibraryTransactions(): LibraryTransaction[] {
 }
 
 /**
- * `open` must run its argument in a transaction that may write, and settle after that has ended.
+ * `open` must run its argument in a transaction that may write, and settle after that has ended. `onGuarded` is for
+ * a library whose transactions can commit before or after the callback ends. It must call `check` before the COMMIT.
  * @public The adapters call it.
  */
 export function runLibraryTransaction(
   open: (callback: Callback) => unknown,
   work: Callback,
   txOf = (first: unknown) => first,
+  onGuarded?: (tx: object, check: () => Promise<void>) => void,
 ): unknown {
   const outer = enclosingLibraryTransactions()
   const guards = libraryGuards()
@@ -38,6 +41,7 @@ export function runLibraryTransaction(
   function callback(this: unknown, ...given: unknown[]): unknown {
     const own: LibraryTransaction = { tx: Object(txOf(given[0])), hasEnded: false, checks: [], atEnd }
     for (const guard of isReusable ? libraryGuards() : guards) guard.begin(own)
+    if (own.checks.length > 0) onGuarded?.(own.tx, () => runChecks(own))
     return finish(own, () => enclosing.run([...outer, own], () => work.apply(this, given)))
   }
 
@@ -48,6 +52,20 @@ export function runLibraryTransaction(
   if (isNative(ended)) return ended.finally(end)
   if (isThenable(ended)) ended.then(end, end)
   return ended
+}
+
+/**
+ * Returns a function that guards a transaction without a callback once it is open, and that resolves when it may read.
+ * Returns undefined if the caller has no guards.
+ */
+export function guardOfManualTransaction(): ((tx: object) => Promise<unknown>) | undefined {
+  const guards = libraryGuards()
+  return guards.length === 0 ? undefined : (tx) => Promise.all(guards.map((guard) => guard.follow(tx)))
+}
+
+/** Runs each check only once. */
+export async function runChecks({ checks }: LibraryTransaction): Promise<void> {
+  for (const check of checks.splice(0)) await check()
 }
 
 function libraryGuards(): LibraryGuard[] {
@@ -69,7 +87,7 @@ function finish(own: LibraryTransaction, call: () => unknown): unknown {
   return returned.then(
     async (result) => {
       own.hasEnded = true
-      for (const check of own.checks) await check()
+      await runChecks(own)
       return result
     },
     (error: unknown) => {

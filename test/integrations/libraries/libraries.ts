@@ -8,6 +8,13 @@ import * as adapters from './adapters.ts'
 export type Work = (tx: Foreign) => unknown
 export type Driver = 'pg' | 'postgres.js' | 'pglite' | 'sqlite'
 
+export interface ManualTransaction {
+  readonly tx: Foreign
+  commit(): unknown
+  rollback(): unknown
+  release?(): unknown
+}
+
 export interface Library {
   /** The object on which the application runs statements outside a transaction. */
   readonly root: Foreign
@@ -15,6 +22,8 @@ export interface Library {
   connect(options: AdapterOptions<Foreign>, copy?: typeof adapters): Holdfast<Foreign>
   /** Opens a transaction as the application does, without Holdfast. */
   transaction(work: Work): PromiseLike<unknown>
+  /** Opens a transaction that has no callback, if the library can. */
+  begin?(): Promise<ManualTransaction>
   nested(tx: Foreign, work: Work): PromiseLike<unknown>
   /** Writes a row of `item` in the library's usual way. */
   insert(tx: Foreign, id: number): unknown
@@ -106,6 +115,17 @@ function inPlainSql(raw: Library['raw']): Pick<Library, 'raw' | 'nested' | 'inse
   }
 }
 
+async function beginInSql(tx: Foreign, run: (text: string) => unknown): Promise<ManualTransaction> {
+  await run('BEGIN')
+  return { tx, commit: () => run('COMMIT'), rollback: () => run('ROLLBACK'), release: () => tx.release?.() }
+}
+
+const endedBy = (tx: Foreign): ManualTransaction => ({
+  tx,
+  commit: () => tx.commit(),
+  rollback: () => tx.rollback(),
+})
+
 async function pg(place: Place): Promise<Library> {
   const root = poolOf(withSearchPath(place))
   return {
@@ -120,6 +140,10 @@ async function pg(place: Place): Promise<Library> {
         TRANSACTION,
         () => work(client),
       ).finally(() => client.release())
+    },
+    async begin() {
+      const client = await root.connect()
+      return beginInSql(client, (text) => client.query(text))
     },
     close: () => root.end(),
   }
@@ -200,6 +224,7 @@ export const libraries = {
       root,
       connect: (options, copy = adapters) => copy.onSqlite(root, options),
       transaction: async (work) => root.transaction(() => work(root))(),
+      begin: () => beginInSql(root, (text) => root.exec(text)),
       nested: async (tx, work) => tx.transaction(() => work(tx))(),
       close: () => root.close(),
     }
@@ -218,6 +243,12 @@ export const libraries = {
       pool,
       connect: (options, copy = adapters) => copy.onKysely(root, options),
       transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
+      ...(root.startTransaction && {
+        async begin() {
+          const tx = await root.startTransaction().execute()
+          return { tx, commit: () => tx.commit().execute(), rollback: () => tx.rollback().execute() }
+        },
+      }),
       insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
       lazyInsert: (tx, id) => tx.insertInto('item').values({ id }),
       setDate: (tx, column, date) => tx.updateTable('booking').set(column, date).execute(),
@@ -246,6 +277,16 @@ export const libraries = {
       root: source.manager,
       connect: (options, copy = adapters) => copy.onTypeOrm(source, options),
       transaction: (work) => source.transaction(work),
+      async begin() {
+        const runner = source.createQueryRunner()
+        await runner.startTransaction()
+        return {
+          tx: runner.manager,
+          commit: () => runner.commitTransaction(),
+          rollback: () => runner.rollbackTransaction(),
+          release: () => runner.release(),
+        }
+      },
       nested: (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.getRepository(item).save({ id }),
       lazyInsert: (tx, id) => tx.createQueryBuilder().insert().into(item).values({ id }),
@@ -265,6 +306,7 @@ export const libraries = {
       root,
       connect: (options, copy = adapters) => copy.onKnex(root, options),
       transaction: (work) => root.transaction(async (tx: Foreign) => work(tx)),
+      begin: async () => endedBy(await root.transaction()),
       nested: (tx, work) => tx.transaction(async (inner: Foreign) => work(inner)),
       insert: async (tx, id) => await tx('item').insert({ id }),
       lazyInsert: (tx, id) => tx('item').insert({ id }),
@@ -297,6 +339,7 @@ export const libraries = {
       root,
       connect: (options, copy = adapters) => copy.onSequelize(root, options),
       transaction: (work) => root.transaction(work),
+      begin: async () => endedBy(await root.transaction()),
       nested: (transaction, work) => root.transaction({ transaction }, work),
       insert: async (tx, id) => await item.create({ id }, on(tx)),
       setDate: (tx, column, date) => booking.update({ [column]: date }, { where: {}, ...on(tx) }),
@@ -338,6 +381,11 @@ export const libraries = {
       root: orm.em.fork(),
       connect: (options, copy = adapters) => copy.onMikroOrm(orm, options),
       transaction: (work) => orm.em.fork().transactional(work),
+      async begin() {
+        const em = orm.em.fork()
+        await em.begin()
+        return endedBy(em)
+      },
       nested: (em, work) => em.transactional(work),
       insert: (em, id) => em.persist(em.create(item, { id })).flush(),
       lazyInsert: (em, id) => em.createQueryBuilder(item).insert({ id }),

@@ -1,0 +1,183 @@
+/** A lock also fences a transaction that the application begins and commits without a callback. */
+import { createLocks, fence } from 'holdfast/lock'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import type { Foreign } from '#support/foreign'
+import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
+import type { ManualTransaction, Work } from '../libraries.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
+
+/** Kysely has had `startTransaction` since version 0.28. */
+const manual = setups.filter(
+  ({ name, version }) =>
+    /^(pg|sqlite|typeorm|knex|sequelize|mikro-orm)$/.test(name) ||
+    (name === 'kysely' && version !== 'oldest'),
+)
+
+/** Sequelize wraps each error of COMMIT. */
+const codeOf = (error: Foreign): unknown => (error.parent ?? error).code
+
+describe.each(manual)('$version $name on $driver', (setup) => {
+  let place: Awaited<ReturnType<typeof freshPlace>>
+  let on: Connected
+  let locks: ReturnType<typeof createLocks>
+  let ids = 0
+
+  beforeAll(async () => {
+    place = await freshPlace(setup)
+    on = await connect(setup, place.at, 4)
+    await createTables(on)
+    locks = createLocks(on.hf)
+  })
+  afterAll(async () => {
+    await on[Symbol.asyncDispose]()
+    await place[Symbol.asyncDispose]()
+  })
+
+  const insert = (tx: Foreign) => on.db.insert(tx, ++ids)
+  const count = async () => (await on.read('select 1 as one from item')).length
+  const replace = (name: string) =>
+    inEmptyContext(async () => {
+      await locks.forceRelease(name)
+      await locks.withLock(name, () => on.hf.transaction(() => {}))
+    })
+
+  async function transact(work: Work): Promise<void> {
+    const open = (await on.db.begin?.()) as ManualTransaction
+    try {
+      await work(open.tx)
+      await open.commit()
+    } catch (error) {
+      // Some libraries refuse a rollback after a failed commit.
+      await Promise.try(open.rollback).catch(() => {})
+      throw error
+    } finally {
+      await open.release?.()
+    }
+  }
+
+  it('rejects a holder that was replaced, and leaves later transactions alone', async () => {
+    const before = await count()
+    await locks.withLock('before', async () => {
+      await transact(insert)
+      await replace('before')
+      for (const _ of [1, 2, 3, 4, 5]) expect(await transact(insert).catch(codeOf)).toBe('STALE_FENCE')
+    })
+    expect(await count()).toBe(before + 1)
+    await transact(insert)
+    await on.hf.transaction(insert)
+    expect(await count()).toBe(before + 3)
+  })
+
+  it('rejects the callback of a former holder if the next one has only used such a transaction', async () => {
+    await locks.withLock('mixed', async () => {
+      await inEmptyContext(async () => {
+        await locks.forceRelease('mixed')
+        await locks.withLock('mixed', () => transact(insert))
+      })
+      await expect(on.hf.transaction(insert)).rejects.toMatchObject({ code: 'STALE_FENCE' })
+    })
+  })
+
+  it('rolls back, and accepts a call of fence and a savepoint', async () => {
+    const before = await count()
+    await locks.withLock('usual', async (lock) => {
+      const failing = transact(async (tx) => {
+        await insert(tx)
+        throw new Error('declined')
+      })
+      await expect(failing).rejects.toThrow('declined')
+      await transact(async (tx) => {
+        await fence(on.hf, tx, lock)
+        await insert(tx)
+      })
+      await transact((tx) => on.db.nested(tx, insert))
+    })
+    expect(await count()).toBe(before + 2)
+  })
+
+  // SQLite runs one transaction at a time, so no other holder can write meanwhile.
+  if (!hasServer(setup)) return
+
+  it('does not commit if the lock is taken over after BEGIN', async () => {
+    const before = await count()
+    const late = locks.withLock('during', () =>
+      transact(async (tx) => {
+        await insert(tx)
+        await replace('during')
+      }),
+    )
+    expect(await late.catch(codeOf)).toBe('STALE_FENCE')
+    expect(await count()).toBe(before)
+  })
+
+  it('lets the first statement set the isolation level, or make the transaction read-only', async () => {
+    const before = await count()
+    await locks.withLock('modes', async () => {
+      await transact(async (tx) => {
+        await on.db.raw(tx, 'set transaction isolation level serializable')
+        await insert(tx)
+      })
+      await transact((tx) => on.db.raw(tx, 'set transaction read only'))
+    })
+    expect(await count()).toBe(before + 1)
+  })
+
+  if (setup.name === 'knex')
+    it('rejects a callback that commits by itself', async () => {
+      const before = await count()
+      const commitItself = () =>
+        on.db.transaction(async (tx) => {
+          await insert(tx)
+          await tx.commit()
+        })
+      await locks.withLock('itself', async () => {
+        await commitItself()
+        await replace('itself')
+        await expect(commitItself()).rejects.toMatchObject({ code: 'STALE_FENCE' })
+      })
+      expect(await count()).toBe(before + 1)
+    })
+
+  if (setup.name !== 'pg') return
+
+  async function takeClient(): Promise<Foreign> {
+    const client = await on.db.root.connect()
+    onTestFinished(() => client.release())
+    return client
+  }
+
+  it('fences a client that was taken before the lock, and reports to a callback', async () => {
+    const before = await count()
+    const client = await takeClient()
+    const send = (text: string) => new Promise((resolve) => client.query(text, resolve))
+    await locks.withLock('client', async () => {
+      await send('begin')
+      await insert(client)
+      await replace('client')
+      expect(await send('commit')).toMatchObject({ code: 'STALE_FENCE' })
+    })
+    expect(await count()).toBe(before)
+  })
+
+  it('keeps the order of statements that are not awaited', async () => {
+    const before = await count()
+    const client = await takeClient()
+    const sendAll = (end: string) => Promise.all([client.query('begin'), insert(client), client.query(end)])
+    await locks.withLock('queued', async () => {
+      await sendAll('rollback')
+      await sendAll('commit')
+      await replace('queued')
+      await expect(sendAll('commit')).rejects.toMatchObject({ code: 'STALE_FENCE' })
+    })
+    expect(await count()).toBe(before + 1)
+  })
+
+  it('lets a former holder read', async () => {
+    const client = await takeClient()
+    await locks.withLock('reader', async () => {
+      await replace('reader')
+      await client.query('begin read only')
+      expect((await client.query('commit')).command).toBe('COMMIT')
+    })
+  })
+})
