@@ -9,7 +9,7 @@
  * Increase this number if one of those interfaces changes.
  * Copies with different numbers share nothing, and reject each other's connections (orm/watch.ts).
  */
-export const GUARD_PROTOCOL = 1
+export const GUARD_PROTOCOL = 2
 
 /** Returns the value that the first copy of Holdfast in this process has created under this name. */
 export function sharedByCopies<T>(name: string, create: () => T): T {
