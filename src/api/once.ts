@@ -23,6 +23,7 @@ import {
   IDEMPOTENCY_RECORD_KEY_MAX,
   ONCE_SCOPES,
 } from '../primitives/idempotency/record-key.ts'
+import { linkToWork } from '../primitives/idempotency/results-of-work.ts'
 import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, Store, TransactionOptions } from '../store/store.ts'
@@ -224,6 +225,7 @@ export async function runOnce<T>(
   const scope = storedScope(request)
   const hash = hashOf(input)
   const cause = currentCause()
+  const workId = chosenBy === 'server' ? workOfKey(key) : undefined
   const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await transaction(async (tx, work) => {
     if (chosenBy === 'client' && (await isRunning(tx, key, scope)))
@@ -234,11 +236,19 @@ export async function runOnce<T>(
     const result = await callApplication([tx], work)
     const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
     storeRecordResult(tx, record, stored)
+    if (workId !== undefined && result !== undefined) linkToWork(tx, workId, record)
     return { stored, isReplay: false }
   })
   if (stored === ERASED_RESULT) throw new HoldfastError('DATA_ERASED', { subject: 'the work of this key' })
   if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)
   return { result: decodeResult(stored.slice(HASH_LENGTH + 1) || null) as T, isReplay }
+}
+
+/** Returns the id of the running job or saga if `key` contains its idempotency key. Other work may share any other key. */
+function workOfKey(key: string): string | undefined {
+  const attempt = runningStep.get()
+  const isOwn = [attempt?.key, attempt?.stepKey].some((own) => own !== undefined && key.includes(own))
+  return isOwn ? attempt?.workId : undefined
 }
 
 function hashOf(input: unknown): string {

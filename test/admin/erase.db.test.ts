@@ -5,6 +5,8 @@ import * as v from 'valibot'
 import { describe, expect, it, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { inThisRun, storeKinds } from '#support/stores'
+import { internalsOf } from '../../src/api/internals.ts'
+import { sql } from '../../src/store/sql/sql.ts'
 
 const ANN = { actor: 'ann' }
 const ORDERS = { events: { placed: v.string() }, key: String }
@@ -17,6 +19,54 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await createAdmin(db.hf).run({ action: 'data.erase', filter: { onceScope: 'ada' } }, ANN)
     await expect(place('ada', 'second')).rejects.toMatchObject({ code: 'DATA_ERASED' })
     expect(await place('bob', 'second')).toBe('first')
+  })
+
+  it("removes the hf.once results that were stored under the work's own key, but none that others share", async () => {
+    await using db = await freshHoldfast(kind)
+    await using other = await freshHoldfast(kind)
+    const { hf } = db
+    const keep = (idempotencyKey: string, text: string) => hf.once({ idempotencyKey }, () => text)
+    const label = hf.job(
+      'label',
+      async (customer: string, { idempotencyKey }) => {
+        await keep(idempotencyKey, `street of ${customer}`)
+        await keep(`copy/${idempotencyKey}`, `town of ${customer}`)
+        await other.hf.once({ scope: 'labels', idempotencyKey }, () => `country of ${customer}`)
+        return keep('tariff', 'two euros')
+      },
+      { subject: String },
+    )
+    const order = hf.saga(
+      'order',
+      async (s, customer: string) => {
+        await s.step('ship', ({ idempotencyKey }) => keep(idempotencyKey, `parcel of ${customer}`), {
+          compensate: async ({ idempotencyKey }) =>
+            void (await keep(idempotencyKey, `refund of ${customer}`)),
+        })
+        throw new Error('declined')
+      },
+      { subject: String },
+    )
+    const worker = hf.worker([label, order])
+    async function run(customer: string) {
+      const job = await label.start(hf, customer, { id: `label-${customer}` })
+      await order.start(hf, customer)
+      await worker.drain()
+      return job.result()
+    }
+    async function storedIn({ hf }: typeof db) {
+      const { store } = internalsOf('test', hf)
+      const rows = await store.read(sql`select result from ${store.table('idempotency_record')}`)
+      return rows.flatMap(({ result }) => String(result).match(/\w+ of (?:ada|bob)/) ?? []).sort()
+    }
+    await run('ada')
+    await run('bob')
+
+    await createAdmin(hf).run({ action: 'data.erase', filter: { subject: 'ada' } }, ANN)
+    expect(await storedIn(db)).toEqual(['parcel of bob', 'refund of bob', 'street of bob', 'town of bob'])
+    await createAdmin(other.hf).run({ action: 'data.erase', filter: { workId: 'label-ada' } }, ANN)
+    expect(await storedIn(other)).toEqual(['country of bob'])
+    expect(await run('cy')).toBe('two euros')
   })
 
   it('does not cause a later duplicate of the erased message to be handled', async () => {

@@ -1,8 +1,9 @@
-/** Erases work items, and the copies of their data: in children, parents, barriers, messages and the audit log. */
+/** Erases work items, and the copies of their data: in children, parents, barriers, results of `once`, messages and the audit log. */
 
 import { shellWord } from '../../core/text/shell-word.ts'
 import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
 import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
+import { eraseResultsOfWork, findResultsOfWork } from '../../primitives/idempotency/results-of-work.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
@@ -46,10 +47,7 @@ export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<
     if (obstacle === null && parent_id !== null && !family.has(parent_id))
       warnings.push(`${parent_id}: keeps its own data, but cannot be retried without its child ${id}`)
   }
-  if (
-    absent.some((id) => !waiting.has(id)) &&
-    messages.length + (await barriersOf(tx, absent)).length + (await auditsOf(tx, absent)).length > 0
-  ) {
+  if (absent.some((id) => !waiting.has(id)) && (messages.length > 0 || (await hasRecords(tx, absent)))) {
     items.push([ITEM_PREFIX + workId, ABSENT])
     warnings.push(
       `${workId}: is not in this database; if it has not finished, its steps here cannot be compensated`,
@@ -57,6 +55,12 @@ export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<
   }
   warnings.push(...(await describeUnreached(tx, filter, [...family.values()])))
   return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+}
+
+async function hasRecords(tx: Transaction, ids: readonly string[]): Promise<boolean> {
+  for (const find of [findResultsOfWork, barriersOf, auditsOf])
+    if ((await find(tx, ids)).length > 0) return true
+  return false
 }
 
 /**
@@ -271,6 +275,7 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
     sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
   ]
   for (const statement of statements) await tx.execute(statement)
+  await eraseResultsOfWork(tx, ids)
   await eraseMessages(
     tx,
     messages.filter(({ workId }) => ids.includes(workId ?? '')),
