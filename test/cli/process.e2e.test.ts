@@ -72,11 +72,13 @@ it('checks an upgrade with the worker of holdfast.config.mjs, and shows a stuck 
      const order = hf.saga('order', async (s) => { await s.pivot('charge', () => {}); throw new Error('a bug') })
      await hf.migrate()
      await order.start(hf, undefined, { id: 'a' })
-     export default hf.worker([order])`,
+     const mail = hf.job('mail', () => {})
+     await mail.start(hf, undefined, { id: 'b', delayMs: 86_400_000 })
+     export default hf.worker([order, mail])`,
   )
   await run(['worker', '--drain'], { cwd })
   const { code, out } = await run(['sagas', 'check-upgrade'], { cwd })
-  expect([code, out.trim()]).toEqual([0, '1 saga replayed, 0 would break'])
+  expect([code, out.trim()]).toEqual([0, '1 saga and 1 job replayed, 0 would break'])
   expect((await run(['status'], { cwd })).out).toContain('STUCK: 1 saga of "order"')
 })
 

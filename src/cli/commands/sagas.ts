@@ -1,4 +1,5 @@
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
+import { plural } from '../../core/text/plural.ts'
 import { checkUpgrade } from '../../work/operator/check-upgrade.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, listValue, textValue } from '../command.ts'
@@ -220,14 +221,16 @@ const checkUpgradeCommand: Command = {
     if (module === undefined) loadEnvFile()
     const definitions = await loadSagas(path, textValue(invocation, 'shard'))
     return withStore(invocation, async ({ store }) => {
-      const report = await checkUpgrade(store, definitions)
+      let jobs = 0
+      const report = await checkUpgrade(store, definitions, () => jobs++)
+      const replayed = plural(report.checked - jobs, 'saga') + (jobs > 0 ? ` and ${plural(jobs, 'job')}` : '')
       const text = [
         ...report.problems.flatMap((p) => [
           `${p.id} (${p.name}), ${p.state}`,
           ...indentStoredText(p.problem),
           '',
         ]),
-        `${report.checked} ${report.checked === 1 ? 'saga' : 'sagas'} replayed, ${report.problems.length} would break`,
+        `${replayed} replayed, ${report.problems.length} would break`,
       ]
       return { exitCode: report.problems.length > 0 ? EXIT.problem : EXIT.ok, text, data: report }
     })

@@ -28,6 +28,7 @@ export interface UpgradeProblem {
 }
 
 export interface UpgradeReport {
+  /** The number of sagas and jobs. */
   readonly checked: number
   readonly problems: readonly UpgradeProblem[]
 }
@@ -38,11 +39,12 @@ const BATCH = 200
  * Replays every saga that a runner may still replay: the unfinished sagas, those that an operator can retry, and their
  * completed descendants, which are replayed to compensate them. Reports calls that do not match the journal, including
  * calls in flight, and inputs that a worker's schema would reject. Runs no steps and writes nothing: each replay stops
- * at the first new call.
+ * at the first new call. Jobs are checked in the same way, and `onJob` is called for each.
  */
 export async function checkUpgrade(
   store: Store,
   definitions: readonly ResolvedDefinition[],
+  onJob?: () => void,
 ): Promise<UpgradeReport> {
   const known = new Map(definitions.map((resolved) => [resolved.name, resolved]))
   const problems: UpgradeProblem[] = []
@@ -64,6 +66,7 @@ export async function checkUpgrade(
     const calls = await store.transaction((tx) => readCalls(tx, incarnations), { readOnly: true })
     for (const row of items) {
       checked += 1
+      if (row.isJob) onJob?.()
       const definition = known.get(row.name)
       const problem =
         definition === undefined
