@@ -110,6 +110,11 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   const { state, why } = record.seen
   const { nodes, throws } = record.order.program
   const hasFailedCall = hasFailure(ledger, record, nodes, ['reserve', 'pay ada', 'pay bob', 'pay cy'])
+  // Code that catches its abort and carries on looks like cleanup, which is missing if a call has no compensation.
+  const hasSwallowedAbort =
+    record.order.errors === 'collected' &&
+    (record.order.totalTimeoutMs !== undefined || had(record, 'work.cancel')) &&
+    /came after the abort and did not run, so nothing has undone/.test(why)
   const mayGiveUp: Record<string, boolean> = {
     failed:
       throws ||
@@ -118,6 +123,7 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
       (record.order.totalTimeoutMs !== undefined && /its timeout/.test(why)),
     cancelled: had(record, 'work.cancel', 'work.compensate', 'work.abandon'),
     stuck:
+      hasSwallowedAbort ||
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||
       (/died|crash/.test(why) && ledger.crashes.filter((atMs) => atMs > record.sentAtMs).length >= 6),
   }
