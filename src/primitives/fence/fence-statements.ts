@@ -27,13 +27,15 @@ export const fenceExpiry: Expiry = { table: 'fence', key: 'resource', order: 'ex
 
 /**
  * Stores the token, and changes no row if it is stale. If the statement `isAlone` in its transaction, it does not
- * wait for the disk, because the commit of the first transaction that relies on it flushes it too.
+ * wait for the disk, because the commit of the first transaction that relies on it flushes it too. It then
+ * also leaves an equal row as it is, because a new version would fail the holder's open transactions above read committed.
  */
 export function recordStatement(store: Store, given: EngineToken, isAlone: boolean): Sql {
   const { resource, token, holder, engine } = given
   const { nowMs } = store.dialect
   const step = sql.raw(String(EXPIRY_STEP_MS))
   const expiresAtMs = sql`((${nowMs} + ${sql.raw(String(FENCE_RETENTION_MS))}) / ${step} + 1) * ${step}`
+  const isRenewed = isAlone ? sql`stored.expires_at_ms < excluded.expires_at_ms` : sql`true`
   return sql`
     insert into ${store.table('fence')} as stored (resource, token, holder, engine, expires_at_ms)
     select ${resource}, cast(${token} as bigint), ${holder}, ${engine}, ${expiresAtMs}
@@ -44,7 +46,7 @@ export function recordStatement(store: Store, given: EngineToken, isAlone: boole
       engine = case when stored.expires_at_ms is not null then excluded.engine end,
       expires_at_ms = case when stored.expires_at_ms is not null then excluded.expires_at_ms end
     where stored.token < excluded.token
-      or (stored.token = excluded.token and stored.holder = excluded.holder)
+      or (stored.token = excluded.token and stored.holder = excluded.holder and ${isRenewed})
       or stored.engine <> excluded.engine
       or stored.expires_at_ms < ${nowMs}`
 }

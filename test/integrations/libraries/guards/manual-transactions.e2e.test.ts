@@ -90,7 +90,13 @@ describe.each(manual)('$version $name on $driver', (setup) => {
         await fence(on.hf, tx, lock)
         await insert(tx)
       })
-      await transact((tx) => on.db.nested(tx, insert))
+      await transact(async (tx) => {
+        // libsql cannot nest its transactions.
+        if (setup.name !== 'sqlite') return on.db.nested(tx, insert)
+        tx.exec('savepoint a')
+        insert(tx)
+        tx.exec('release a')
+      })
     })
     expect(await count()).toBe(before + 2)
   })
@@ -120,6 +126,18 @@ describe.each(manual)('$version $name on $driver', (setup) => {
       await transact((tx) => on.db.raw(tx, 'set transaction read only'))
     })
     expect(await count()).toBe(before + 1)
+  })
+
+  it("lets a holder's first transactions run in parallel above read committed", async () => {
+    const before = await count()
+    const isolated = () =>
+      transact(async (tx) => {
+        await on.db.raw(tx, 'set transaction isolation level repeatable read')
+        await insert(tx)
+      })
+    for (let round = 0; round < 10; round++)
+      await locks.withLock('parallel', () => Promise.all([isolated(), isolated(), isolated()]))
+    expect(await count()).toBe(before + 30)
   })
 
   if (setup.name === 'knex')
