@@ -270,7 +270,7 @@ const storeErrors = {
   TRANSACTION_ABORTED: {
     outcome: 'not-applied',
     message: () =>
-      'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() around a statement that may fail',
+      'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() or a savepoint around a statement that may fail',
     cause:
       'The application continued after a failed statement or versioned update, or the rollback of a nested transaction failed.',
     remedy: 'If a statement may fail, wrap it in `tx.transaction()`.',
