@@ -97,6 +97,7 @@ async function insertSqlite(_: string, key: Key, count: number): Promise<{ secon
         : 'create table item (id blob primary key, note text not null) without rowid',
     )
     const insert = db.prepare('insert into item (id, note) values (?, ?)')
+    insert.setReadBigInts(true) // `run` returns the row's id
     let ms = 0
     for (let n = 0; n < count; n += BATCH) {
       const keys = Array.from({ length: BATCH }, (_, i) => key.make(n + i))
