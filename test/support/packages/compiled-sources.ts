@@ -21,7 +21,8 @@ let compiled: Promise<void> | undefined
 /** Redirects the imports of source files to the cache, except for those in the folders `leftToVite`. */
 export function compiledSources(entryPoints: EntryPoints, leftToVite: readonly string[]): Plugin {
   return {
-    name: 'compiled sources',
+    // Vitest's cache tells projects apart by the names of their plugins.
+    name: `compiled sources except [${leftToVite}]`,
     enforce: 'pre',
     config() {
       compiled ??= compileChangedFiles(entryPoints)
