@@ -281,9 +281,24 @@ class Year {
       if (record.seen.state === 'failed' && !record.isSagaDeleted) await retryOne(production, dice, record)
     await actOnSagas(production, { action: 'work.retry', filter: { state: 'stuck' } })
     await this.#settle()
+    await this.#skipMissingCleanup()
     await act(production, { action: 'dead-letters.purge', filter: { all: true } })
     await actOnSagas(production, { action: 'work.purge', filter: { state: 'failed' } })
     await checkStatus(production, true, 'nothing is overdue or has given up')
+  }
+
+  /** A retry cannot help a saga that has swallowed its abort, so the operator skips the calls that did not run. */
+  async #skipMissingCleanup(): Promise<void> {
+    const production = this.#production
+    for (;;) {
+      const ids = [...production.ledger.orders.values()]
+        .filter(({ seen }) => seen.state === 'stuck' && /came after the abort/.test(seen.why))
+        .map(({ order }) => order.id)
+      if (ids.length === 0) return
+      const skipped = await actOnSagas(production, { action: 'work.skip', filter: { ids } })
+      if (skipped.length === 0) return
+      await this.#settle()
+    }
   }
 
   async #outliveRetention(): Promise<void> {
