@@ -40,7 +40,9 @@ export function checkBeforeKnexCommits(trx: object, check: () => Promise<void>):
     const committed = check().then(
       () => call(self, given),
       async (error: unknown) => {
-        await (trx as { rollback(error: unknown): Promise<unknown> }).rollback(error)
+        const rolledBack = (trx as { rollback(error: unknown): Promise<unknown> }).rollback(error)
+        wrap(trx, 'rollback', () => rolledBack) // a second one would hide the error
+        await rolledBack
         throw error
       },
     )

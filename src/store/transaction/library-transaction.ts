@@ -63,9 +63,15 @@ export function guardOfManualTransaction(): ((tx: object) => Promise<unknown>) |
   return guards.length === 0 ? undefined : (tx) => Promise.all(guards.map((guard) => guard.follow(tx)))
 }
 
-/** Runs each check only once. */
+/** Runs each check only once. A later call waits for the same result, so that no second COMMIT overtakes the checks. */
 export async function runChecks({ checks }: LibraryTransaction): Promise<void> {
-  for (const check of checks.splice(0)) await check()
+  const pending = checks.splice(0)
+  if (pending.length === 0) return
+  const checked = (async () => {
+    for (const check of pending) await check()
+  })()
+  checks.push(() => checked)
+  await checked
 }
 
 function libraryGuards(): LibraryGuard[] {

@@ -1,38 +1,21 @@
 /** A lock protects a transaction with every library, whoever opens that transaction. */
-import { createLocks } from 'holdfast/lock'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { createLocks } from 'holdfast/lock'
+import { describe, expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
 import { aborted } from '../../../../src/core/time/abort.ts'
 import type { Work } from '../libraries.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
+import { type Connected, hasServer, setups } from '../setups.ts'
+import { useLockedPlace } from './locked-place.ts'
 
 const STALE = { code: 'STALE_FENCE' }
 
 describe.each(setups)('$version $name on $driver', (setup) => {
-  let place: Awaited<ReturnType<typeof freshPlace>>
   let on: Connected
   let locks: ReturnType<typeof createLocks>
-  let ids = 0
-
-  beforeAll(async () => {
-    place = await freshPlace(setup)
-    on = await connect(setup, place.at, 4)
-    await createTables(on)
-    locks = createLocks(on.hf)
+  const { insert, count, replace } = useLockedPlace(setup, (...ready) => {
+    ;[on, locks] = ready
   })
-  afterAll(async () => {
-    await on[Symbol.asyncDispose]()
-    await place[Symbol.asyncDispose]()
-  })
-
-  const insert = (tx: Foreign) => on.db.insert(tx, ++ids)
-  const count = async () => (await on.read('select 1 as one from item')).length
-  const replace = (name: string) =>
-    inEmptyContext(async () => {
-      await locks.forceRelease(name)
-      await locks.withLock(name, () => on.hf.transaction(() => {}))
-    })
 
   // Holdfast cannot see the statements of a library that it does not know. Prisma 8 sends them on a connection that
   // looks like one of Holdfast's own.

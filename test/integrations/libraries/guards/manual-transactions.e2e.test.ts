@@ -1,10 +1,11 @@
 /** A lock also fences a transaction that the application begins and commits without a callback. */
-import { createLocks, fence } from 'holdfast/lock'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { type createLocks, fence } from 'holdfast/lock'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
 import type { ManualTransaction, Work } from '../libraries.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, setups } from '../setups.ts'
+import { type Connected, hasServer, setups } from '../setups.ts'
+import { useLockedPlace } from './locked-place.ts'
 
 /** Kysely has had `startTransaction` since version 0.28. */
 const manual = setups.filter(
@@ -17,29 +18,11 @@ const manual = setups.filter(
 const codeOf = (error: Foreign): unknown => (error.parent ?? error).code
 
 describe.each(manual)('$version $name on $driver', (setup) => {
-  let place: Awaited<ReturnType<typeof freshPlace>>
   let on: Connected
   let locks: ReturnType<typeof createLocks>
-  let ids = 0
-
-  beforeAll(async () => {
-    place = await freshPlace(setup)
-    on = await connect(setup, place.at, 4)
-    await createTables(on)
-    locks = createLocks(on.hf)
+  const { insert, count, replace } = useLockedPlace(setup, (...ready) => {
+    ;[on, locks] = ready
   })
-  afterAll(async () => {
-    await on[Symbol.asyncDispose]()
-    await place[Symbol.asyncDispose]()
-  })
-
-  const insert = (tx: Foreign) => on.db.insert(tx, ++ids)
-  const count = async () => (await on.read('select 1 as one from item')).length
-  const replace = (name: string) =>
-    inEmptyContext(async () => {
-      await locks.forceRelease(name)
-      await locks.withLock(name, () => on.hf.transaction(() => {}))
-    })
 
   async function transact(work: Work): Promise<void> {
     const open = (await on.db.begin?.()) as ManualTransaction
@@ -101,7 +84,7 @@ describe.each(manual)('$version $name on $driver', (setup) => {
     expect(await count()).toBe(before + 2)
   })
 
-  // SQLite runs one transaction at a time, so no other holder can write meanwhile.
+  // SQLite runs one transaction at a time, so no other holder can write between BEGIN and COMMIT.
   if (!hasServer(setup)) return
 
   it('does not commit if the lock is taken over after BEGIN', async () => {
@@ -154,6 +137,20 @@ describe.each(manual)('$version $name on $driver', (setup) => {
         await expect(commitItself()).rejects.toMatchObject({ code: 'STALE_FENCE' })
       })
       expect(await count()).toBe(before + 1)
+    })
+
+  if (setup.name === 'knex')
+    it('does not commit if a callback returns without awaiting its own commit', async () => {
+      const before = await count()
+      await locks.withLock('unawaited', async () => {
+        const late = on.db.transaction(async (tx) => {
+          await insert(tx)
+          await replace('unawaited')
+          void tx.commit()
+        })
+        await expect(late).rejects.toMatchObject({ code: 'STALE_FENCE' })
+      })
+      expect(await count()).toBe(before)
     })
 
   if (setup.name !== 'pg') return

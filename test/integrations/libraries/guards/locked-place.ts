@@ -1,0 +1,38 @@
+import { createLocks } from 'holdfast/lock'
+import { afterAll, beforeAll } from 'vitest'
+import type { Foreign } from '#support/foreign'
+import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
+import { type Connected, connect, createTables, freshPlace, type Setup } from '../setups.ts'
+
+type Locks = ReturnType<typeof createLocks>
+
+/** Gives the enclosing `describe` a database with locks. `onReady` runs before its first test. */
+export function useLockedPlace(setup: Setup, onReady: (on: Connected, locks: Locks) => void) {
+  let place: Awaited<ReturnType<typeof freshPlace>>
+  let on: Connected
+  let locks: Locks
+  let ids = 0
+
+  beforeAll(async () => {
+    place = await freshPlace(setup)
+    on = await connect(setup, place.at, 4)
+    await createTables(on)
+    locks = createLocks(on.hf)
+    onReady(on, locks)
+  })
+  afterAll(async () => {
+    await on[Symbol.asyncDispose]()
+    await place[Symbol.asyncDispose]()
+  })
+
+  return {
+    insert: (tx: Foreign) => on.db.insert(tx, ++ids),
+    count: async () => (await on.read('select 1 as one from item')).length,
+    /** Lets another holder take the lock over, and record its token. */
+    replace: (name: string) =>
+      inEmptyContext(async () => {
+        await locks.forceRelease(name)
+        await locks.withLock(name, () => on.hf.transaction(() => {}))
+      }),
+  }
+}
