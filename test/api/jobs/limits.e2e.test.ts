@@ -156,31 +156,20 @@ it.for([
     const client = new pg.Client(url)
     await client.connect()
     onTestFinished(() => client.end())
-    // Rollbacks leave the gaps. A vacuum would keep deleted rows while any older transaction is open on the server.
-    const old = hf.job('old', (_: number) => {})
-    for (let round = 0; round < 30; round++) {
-      await old.startMany(hf, inputs(9))
-      await expect(hf.transaction((tx) => old.start(tx, 0).then(() => Promise.reject(round)))).rejects.toBe(
-        round,
-      )
-    }
-    await client.query('vacuum holdfast.holdfast_work')
-
-    // The first input does not fit into the space that the vacuum freed, so PostgreSQL stores its row after
-    // later ones.
-    const texts = inputs(60).map(({ input }) => (input === 0 ? 'x'.repeat(1_500) : String(input)))
     const order: number[] = []
-    const job = hf.job('sync', (text: string) => void order.push(texts.indexOf(text)), options)
-    await job.startMany(
-      hf,
-      texts.map((input) => ({ input })),
-    )
-    const stored = await client.query(
-      "select input from holdfast.holdfast_work where name = 'sync' order by ctid",
-    )
-    expect(stored.rows[0].input).not.toContain('x')
+    const job = hf.job('sync', (n: number) => void order.push(n), options)
+    await job.startMany(hf, inputs(60))
+
+    // In production, rows get out of order by filling the gaps that a vacuum has left.
+    await client.query(`
+      create index backwards on holdfast.holdfast_work ((input::int) desc);
+      cluster holdfast.holdfast_work using backwards;
+      drop index holdfast.backwards`)
+    const started = inputs(60).map(({ input }) => input)
+    const stored = await client.query('select input::int from holdfast.holdfast_work order by ctid')
+    expect(stored.rows.map(({ input }) => input)).toEqual(started.toReversed())
     await hf.worker([job]).drain()
-    expect(order).toEqual([...texts.keys()])
+    expect(order).toEqual(started)
   },
 )
 
