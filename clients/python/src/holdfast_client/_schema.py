@@ -10,7 +10,7 @@ from ._database import DEFAULT_SCHEMA, Database
 from .errors import MissingTablesError, UnsupportedError
 
 _SCHEMA_MARK = "@schema@"
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 _CHECKED_MAX = 1_000
 _checked: set[object] = set()
 
