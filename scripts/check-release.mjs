@@ -7,6 +7,7 @@ const VERSION_IN = {
   'package.json': /"version": "(.+?)"/,
   'devtools/package.json': /"version": "(.+?)"/,
   'package-lock.json': /"version": "(.+?)"/,
+  'src/core/version.ts': /VERSION = '(.+?)'/,
   'clients/python/pyproject.toml': /^version = "(.+?)"/m,
   'CHANGELOG.md': /^## (\S+)/m,
 }

@@ -33,7 +33,7 @@ export async function hasEndedOnSqlite(run: Run): Promise<boolean> {
     await run('release holdfast_mark')
     return false
   } catch {
-    // Without a transaction, SQLite would reject the library's ROLLBACK, and Prisma 6 would never free its connection.
+    // Without a transaction, SQLite would reject the library's ROLLBACK.
     await run('begin').catch(() => {})
     return true
   }

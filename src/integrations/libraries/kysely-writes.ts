@@ -48,12 +48,11 @@ function bypassedBy(executor: object): OwnScope | undefined {
 
 const readOnly = sharedByCopies('kysely.readOnly', () => new WeakSet<object>())
 
-/** Tracks the application's own transactions. Kysely has had `startTransaction` since version 0.28. */
-export function watchKyselyTransactions(db: { transaction(): object; startTransaction?(): object }): void {
+/** Tracks the application's own transactions. */
+export function watchKyselyTransactions(db: { transaction(): object; startTransaction(): object }): void {
   const isReadOnly = (builder: object) => readOnly.has(builder)
   watchOwnTransactions(watchAccessMode(db.transaction()), 'execute', { isReadOnly })
-  const manual = db.startTransaction?.()
-  if (manual !== undefined) watchManualTransactions(watchAccessMode(manual), 'execute', isReadOnly)
+  watchManualTransactions(watchAccessMode(db.startTransaction()), 'execute', isReadOnly)
 }
 
 /** A builder hides its options. Returns the prototype of `example`. */

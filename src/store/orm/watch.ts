@@ -1,7 +1,8 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
+import { VERSION } from '../../core/version.ts'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../engine/driver-statement.ts'
-import { GUARD_PROTOCOL, sharedByCopies } from '../engine/shared-by-copies.ts'
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import { controlOf } from '../sql/control.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
@@ -18,8 +19,8 @@ const watched = sharedByCopies(
   'methods',
   () => new WeakMap<object, WatchedMethod & { readonly wrapper: Method }>(),
 )
-/** Under this key, each wrapper stores the `GUARD_PROTOCOL` of the copy of Holdfast that created it. */
-const PROTOCOL = Symbol.for('holdfast.guards.protocol')
+/** Under this key, each wrapper stores the version of Holdfast that created it. All versions use the same key. */
+const CREATED_BY = Symbol.for('holdfast.guards.protocol')
 
 /**
  * Wraps `target[method]` so that a `CommitGate` can see and delay its statements. The method must return a
@@ -34,8 +35,8 @@ export function watch<Name extends string>(
 ): WatchedMethod {
   const known = watched.get(target)
   if (known !== undefined && known.wrapper === target[method]) return known
-  // Two incompatible copies of Holdfast would keep wrapping each other's wrappers.
-  if ((Object(target[method])[PROTOCOL] ?? GUARD_PROTOCOL) !== GUARD_PROTOCOL)
+  // Two versions of Holdfast would keep wrapping each other's wrappers.
+  if ((Object(target[method])[CREATED_BY] ?? VERSION) !== VERSION)
     throw new HoldfastError('UNSUPPORTED', {
       reason:
         'another version of Holdfast guards this connection; install one version, or give each its own pool',
@@ -65,7 +66,7 @@ export function watch<Name extends string>(
         follow(reported)
         return reported
       } catch (error) {
-        return rethrow(error) // on SQLite, older versions of Kysely throw synchronously
+        return rethrow(error) // a driver may also throw synchronously
       }
     }
     const answered = deferred<void>()
@@ -121,7 +122,7 @@ export function watch<Name extends string>(
 
   const made = { gate, direct, wrapper }
   watched.set(target, made)
-  target[method] = Object.assign(wrapper, { [PROTOCOL]: GUARD_PROTOCOL })
+  target[method] = Object.assign(wrapper, { [CREATED_BY]: VERSION })
   return made
 }
 

@@ -20,7 +20,7 @@ export interface PgClientLike {
   query(config: any, values?: any): any
   release(error?: Error | boolean): void
   on(event: 'error', listener: (error: Error) => void): unknown
-  /** Returns 'I' (idle), 'T' (in a transaction) or 'E' (in a failed transaction). Added in pg 8.18. */
+  /** Returns 'I' (idle), 'T' (in a transaction) or 'E' (in a failed transaction). Added in pg 8.21. */
   getTransactionStatus?(): string | null
   /** The remaining fields are needed to cancel a running statement. */
   readonly processID?: number

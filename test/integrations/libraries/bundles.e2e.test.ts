@@ -51,7 +51,9 @@ it('two copies of Holdfast share one query wrapper per connection, and an incomp
   await expect(hf.transaction((tx) => theirs.publish(tx, 'paid', 1))).rejects.toThrow('another holdfast()')
 
   const ofNextVersion = db.transaction((client) => {
-    client.query = Object.assign(client.query.bind(client), { [Symbol.for('holdfast.guards.protocol')]: 0 })
+    client.query = Object.assign(client.query.bind(client), {
+      [Symbol.for('holdfast.guards.protocol')]: '99.0.0',
+    })
     return mine.publish(client, 'paid', 1)
   })
   await expect(ofNextVersion).rejects.toMatchObject({ code: 'UNSUPPORTED' })

@@ -243,12 +243,10 @@ export const libraries = {
       pool,
       connect: (options, copy = adapters) => copy.onKysely(root, options),
       transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
-      ...(root.startTransaction && {
-        async begin() {
-          const tx = await root.startTransaction().execute()
-          return { tx, commit: () => tx.commit().execute(), rollback: () => tx.rollback().execute() }
-        },
-      }),
+      async begin() {
+        const tx = await root.startTransaction().execute()
+        return { tx, commit: () => tx.commit().execute(), rollback: () => tx.rollback().execute() }
+      },
       insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
       lazyInsert: (tx, id) => tx.insertInto('item').values({ id }),
       setDate: (tx, column, date) => tx.updateTable('booking').set(column, date).execute(),
@@ -354,9 +352,7 @@ export const libraries = {
   },
 
   async 'mikro-orm'({ load, driver, at, max, settings, schema }) {
-    const sqlite =
-      '@mikro-orm/better-sqlite' in load('./package.json').dependencies ? 'better-sqlite' : 'sqlite'
-    const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
+    const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : 'sqlite'}`)
     const item = new EntitySchema({ name: 'item', properties: { id: { type: 'integer', primary: true } } })
     const place = driver === 'pg' ? { clientUrl: at, ...(max && { pool: { min: 0, max } }) } : { dbName: at }
     const stock = new EntitySchema({
@@ -407,18 +403,16 @@ export const libraries = {
     const drivers = load(`@prisma/adapter-${pool ? 'pg' : 'better-sqlite3'}`)
     const adapter = pool
       ? new drivers.PrismaPg(pool, { schema: place.schema })
-      : new (drivers.PrismaBetterSqlite3 ?? drivers.PrismaBetterSQLite3)({ url: `file:${at}` })
+      : new drivers.PrismaBetterSqlite3({ url: `file:${at}` })
     const root = new PrismaClient({ adapter }).$extends({})
-    const plain = inPlainSql((tx, text) => tx.$executeRawUnsafe(text).then())
     return {
-      ...plain,
+      raw: (tx, text) => tx.$executeRawUnsafe(text).then(),
       root,
       pool,
       connect: (options, copy = adapters) => copy.onPrisma(root, options),
       transaction: (work) =>
         root.$transaction(async (tx: Foreign) => work(tx), { maxWait: 60_000, timeout: 60_000 }),
-      nested: (tx, work) =>
-        tx.$transaction?.(async (inner: Foreign) => work(inner)) ?? plain.nested(tx, work),
+      nested: (tx, work) => tx.$transaction(async (inner: Foreign) => work(inner)),
       insert: (tx, id) => tx.item.create({ data: { id } }).then(),
       lazyInsert: (tx, id) => tx.item.create({ data: { id } }),
       setDate: (tx, column, date) => tx.$executeRawUnsafe(`update booking set ${column} = $1`, date),

@@ -42,7 +42,8 @@ async function openProject() {
 
 it("migrationSql works with Prisma's migrate deploy and migrate reset", async () => {
   const { hf, url, write, run } = await openProject()
-  // The schema engine runs as WebAssembly, which needs no download. Its adapter would split a script at every
+  // Only the command line of Prisma 6 can run the schema engine as WebAssembly, which needs no download, so
+  // native/prisma-engine.test.ts covers Prisma 7. The adapter would split a script at every
   // semicolon, even inside quotes, and cannot read the catalog's types. The configuration corrects both.
   write(
     'prisma.config.mjs',

@@ -77,8 +77,8 @@ it.each(setups)(
   },
 )
 
-// Kysely has had controlled transactions since 0.28. MikroORM 7 is built on them.
-const controlled = setups.filter(({ name, version }) => name === 'kysely' && version !== 'oldest')
+// MikroORM is built on Kysely's controlled transactions.
+const controlled = setups.filter(({ name }) => name === 'kysely')
 
 it.each(controlled)(
   'a callback cannot roll back a controlled transaction or its savepoint, with $version $name on $driver',

@@ -18,16 +18,12 @@ await hf.migrate()
 const mail = hf.job('mail', () => 'sent')
 const providers = [{ provide: 'mail', useValue: mail }]
 const root = { module: class App {}, imports: [HoldfastModule.forRoot({ hf })], providers }
-const app = await NestFactory.createApplicationContext(root, { logger: false })
+const app = await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false })
 app.enableShutdownHooks()
 console.log(await mail.run(undefined))
 await app.close()`
 
-it.each([
-  [10, [expect.stringMatching(/NestJS 10.*providers are destroyed.*health check.*NestJS 11/)]],
-  [11, []],
-  [12, []],
-])('runs a standalone worker, and warns only on NestJS 10 (%i)', (major, warnings) => {
+function runOn(major: number) {
   using folder = tempFolder('nestjs')
   for (const name of ['dist', 'package.json'])
     cpSync(join(root, name), folder.file(`node_modules/holdfast/${name}`), { recursive: true })
@@ -38,7 +34,16 @@ it.each([
     major < 12 ? cachedPackage('@nestjs/core', String(major)) : join(root, 'node_modules/@nestjs/core')
   symlinkSync(core, folder.file('node_modules/@nestjs/core'))
   writeFileSync(folder.file('main.mjs'), PROGRAM)
-  const run = spawnSync(process.execPath, ['main.mjs'], { cwd: folder.path, encoding: 'utf8' })
-  expect(run.status, run.stderr).toBe(0)
-  expect(run.stdout.split('\n').filter(Boolean)).toEqual([...warnings, 'sent'])
+  return spawnSync(process.execPath, ['main.mjs'], { cwd: folder.path, encoding: 'utf8' })
+}
+
+it.each([11, 12])('runs a standalone worker on NestJS %i, without a warning', (major) => {
+  const { status, stdout, stderr } = runOn(major)
+  expect([status, stdout], stderr).toEqual([0, 'sent\n'])
+})
+
+it('rejects NestJS 10 before any work runs', () => {
+  const { status, stdout, stderr } = runOn(10)
+  expect([status, stdout]).toEqual([1, ''])
+  expect(stderr).toMatch(/not tested with @nestjs\/core 10\..*install @nestjs\/core@">=11"/)
 })

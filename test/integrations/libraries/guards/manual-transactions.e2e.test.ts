@@ -8,11 +8,7 @@ import { type Connected, hasServer, setups } from '../setups.ts'
 import { useLockedPlace } from './locked-place.ts'
 
 /** Kysely has had `startTransaction` since version 0.28. */
-const manual = setups.filter(
-  ({ name, version }) =>
-    /^(pg|sqlite|typeorm|knex|sequelize|mikro-orm)$/.test(name) ||
-    (name === 'kysely' && version !== 'oldest'),
-)
+const manual = setups.filter(({ name }) => /^(pg|sqlite|typeorm|knex|kysely|sequelize|mikro-orm)$/.test(name))
 
 /** Sequelize wraps each error of COMMIT. */
 const codeOf = (error: Foreign): unknown => (error.parent ?? error).code

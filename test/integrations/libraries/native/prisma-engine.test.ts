@@ -8,14 +8,11 @@ import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { installPackages } from '../install.ts'
 
-it.each([
-  { major: 6, packages: 'migrators' },
-  { major: 7, packages: 'newest' },
-])('finds no drift with migrate dev and db pull of Prisma $major', async ({ major, packages }) => {
+it('finds no drift with migrate dev and db pull of Prisma 7', async () => {
   using folder = tempFolder('prisma-engine')
   await using database = await freshDatabase()
   const hf = holdfast(database.url)
-  symlinkSync(`${installPackages(packages).cwd}node_modules`, folder.file('node_modules'))
+  symlinkSync(`${installPackages('newest').cwd}node_modules`, folder.file('node_modules'))
   const prisma = (line: string): string =>
     execFileSync('node_modules/.bin/prisma', line.split(' '), {
       cwd: folder.path,
@@ -27,11 +24,10 @@ it.each([
   writeFileSync(folder.file('prisma/migrations/0_holdfast/migration.sql'), await migrationSql(hf))
   writeFileSync(folder.file('prisma/migrations/migration_lock.toml'), 'provider = "postgresql"')
   const url = JSON.stringify(database.url)
-  if (major > 6)
-    writeFileSync(folder.file('prisma.config.mjs'), `export default { datasource: { url: ${url} } }`)
+  writeFileSync(folder.file('prisma.config.mjs'), `export default { datasource: { url: ${url} } }`)
   writeFileSync(
     folder.file('prisma/schema.prisma'),
-    `datasource db {\nprovider = "postgresql"\n${major > 6 ? '' : `url = ${url}`}\n}\nmodel item {\nid Int @id\n}`,
+    `datasource db {\nprovider = "postgresql"\n}\nmodel item {\nid Int @id\n}`,
   )
 
   try {

@@ -47,8 +47,7 @@ describe.each(versions)('the %s MikroORM', (version) => {
         RequestContext.create(
           orm.em,
           () => {
-            if (version === 'oldest') orm.em.addFilter('tenant', { tenant })
-            else orm.em.addFilter({ name: 'tenant', cond: { tenant } })
+            orm.em.addFilter({ name: 'tenant', cond: { tenant } })
             return work()
           },
           { schema: 'eu' },
