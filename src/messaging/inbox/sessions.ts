@@ -4,8 +4,8 @@
  * A consumer that stops cleanly deletes the row. If the row has a position, it only empties `owner`. A row that still has
  * an owner therefore shows a crash (crash-records.ts).
  *
- * Release 0.1.0 knows no positions, so the stored one falls behind while it reads. It replaces `owner` but not
- * `position_owner`, and a position counts only while both are equal.
+ * A row that release 0.1.0 has written last can have an outdated position, because that release replaced `owner` but
+ * knew neither positions nor `position_owner`. A position therefore counts only while both owners are equal.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'

@@ -119,8 +119,8 @@ export function describePositions(brokerUrl: string, forgetGroup: (topic: string
 
   it.each([
     ['has stopped', sql`delete from holdfast_inbox_session`],
-    ['has crashed', sql`update holdfast_inbox_session set owner = 'previous release'`],
-  ])("continues at the broker's position after a process of the previous release %s", async (_, itsWrite) => {
+    ['has crashed', sql`update holdfast_inbox_session set owner = 'release 0.1.0'`],
+  ])("continues at the broker's position after a process of release 0.1.0 %s", async (_, itsWrite) => {
     const billing = await freshBilling()
     await (await billing.start()).stop()
     await billing.hf.transaction((tx) =>
