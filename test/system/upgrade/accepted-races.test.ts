@@ -5,7 +5,7 @@ import type { Release } from './previous-release.ts'
 import { projectWith, runIn } from './processes.ts'
 import { upgraded } from './upgrade-steps.ts'
 
-const OPTIONS = '--json --no-remedies -- node --test app.test.mjs'
+const HUNT = 'npx holdfast hunt --store temporary --json --no-remedies -- node --test app.test.mjs'
 
 it("keeps the previous release's races accepted", async () => {
   const projects = { old: projectWith('old'), new: projectWith('new') }
@@ -20,15 +20,13 @@ it("keeps the previous release's races accepted", async () => {
   }
   const idsOf = (findings: { id: string }[]) => findings.map(({ id }) => id).sort()
 
-  const found = idsOf(JSON.parse(await run('old', `npx holdfast hunt --store temporary ${OPTIONS}`, 1)).races)
+  const found = idsOf(JSON.parse(await run('old', HUNT, 1)).races)
   expect(found).not.toEqual([])
   const reasons = Object.fromEntries(found.map((id) => [id, 'It is only an example.']))
   writeFileSync(join(projects.old, 'races/accepted.json'), JSON.stringify(reasons))
   cpSync(join(projects.old, 'races'), join(projects.new, 'races'), { recursive: true })
 
-  // This script is older than the previous release, so it needs an upgrade step.
-  const script = `npx holdfast hunt --store embedded-postgres ${OPTIONS}`
-  const { races, accepted } = JSON.parse(await run('new', upgraded(script), 0))
+  const { races, accepted } = JSON.parse(await run('new', upgraded(HUNT), 0))
   expect(races).toEqual([])
   expect(idsOf(accepted)).toEqual(found)
 })

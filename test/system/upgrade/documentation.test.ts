@@ -9,14 +9,13 @@ import { join, relative } from 'node:path'
 import { beforeAll, expect, inject, it, type TestContext } from 'vitest'
 import type { JsonTestResults } from 'vitest/node'
 import { root } from '#support/checkout'
-import { cachedPackage } from '#support/packages/cached-package'
-import { CACHE, extractPreviousRelease, PREVIOUS, usersEnv } from './previous-release.ts'
+import { CACHE, extractRelease, PREVIOUS, usersEnv } from './previous-release.ts'
 import { upgraded } from './upgrade-steps.ts'
 
 const copy = join(CACHE, 'documentation')
 const inCopy = (path: string): string => join(copy, path)
 
-/** Like the release's own CI, a short run omits the tests with the tag `slow`: those of Django and FastAPI. */
+/** Like the release's own CI, a short run omits the tests with the tag `slow`: those of the checkout, Django and FastAPI. */
 const IS_SHORT = Boolean(process.env.HOLDFAST_TEST_SHORT)
 const isWanted = (file: string): boolean =>
   !IS_SHORT || !/@module-tag +slow/.test(readFileSync(inCopy(file), 'utf8'))
@@ -26,8 +25,13 @@ const PYTHON_PACKAGES = IS_SHORT
   ? 'thriftpy2'
   : 'alembic asyncpg django fastapi gunicorn psycopg[binary] sqlalchemy[asyncio] thriftpy2 uvicorn'
 
-/** The Python tutorials also have a test of a long backlog, which follows no page. */
-const NOT_OF_A_PAGE = 'works off a backlog'
+const OMITTED = new RegExp(
+  [
+    'works off a backlog', // follows no page
+    'installs the Python package from the same Git URL', // would install the copy
+    "(?<!checkout'?) prints the output that it shows", // of these guides, only `checkout` is a tutorial
+  ].join('|'),
+)
 
 /** The old tests had the machine to themselves, but here they share it with the other tests of the upgrade. */
 const OLD_TEST_MS = 1_200_000
@@ -36,7 +40,7 @@ beforeAll(() => {
   mkdirSync(copy, { recursive: true })
   // .cache has the virtual environment of Python.
   for (const name of readdirSync(copy)) if (name !== '.cache') rmSync(inCopy(name), { recursive: true })
-  extractPreviousRelease(copy)
+  extractRelease(PREVIOUS.commit, copy)
   applyUpgradeSteps()
   linkNewPackages()
   packNewPackages()
@@ -54,7 +58,7 @@ it.concurrent.for(Object.entries(PREVIOUS.documentationTests))(
     const { testResults }: JsonTestResults = JSON.parse(readFileSync(report, 'utf8'))
     expect(testResults.map(({ name }) => relative(copy, name)).sort()).toEqual([...files].sort())
     for (const { assertionResults } of testResults) {
-      const wanted = assertionResults.filter(({ title }) => !title.includes(NOT_OF_A_PAGE))
+      const wanted = assertionResults.filter(({ title }) => !OMITTED.test(title))
       expect([...new Set(wanted.map(({ status }) => status))]).toEqual(['passed'])
     }
   },
@@ -73,28 +77,20 @@ function applyUpgradeSteps(): void {
 function linkNewPackages(): void {
   mkdirSync(inCopy('node_modules'))
   for (const name of readdirSync(join(root, 'node_modules'))) {
-    if (name.startsWith('.vite')) continue // caches of the run that is in progress
+    if (/^\.(vite|cache)/.test(name)) continue // caches of the run that is in progress
     const target =
       name === 'holdfast-test-support' ? inCopy('test/support') : join(root, 'node_modules', name)
     symlinkSync(target, inCopy(`node_modules/${name}`))
   }
-  addOldTracingSdk()
-  symlinkSync(join(root, 'dist'), inCopy(`${PREVIOUS.library}/dist`))
+  symlinkSync(join(root, 'dist'), inCopy('dist'))
   rmSync(inCopy('clients/python/src'), { recursive: true })
   symlinkSync(join(root, 'clients/python/src'), inCopy('clients/python/src'))
 }
 
-/** The release's tutorial imports a package that version 3 of OpenTelemetry's SDK no longer has. */
-function addOldTracingSdk(): void {
-  const scope = 'node_modules/@opentelemetry'
-  rmSync(inCopy(scope))
-  mkdirSync(inCopy(scope))
-  for (const name of readdirSync(join(root, scope)))
-    symlinkSync(join(root, scope, name), inCopy(`${scope}/${name}`))
-  symlinkSync(cachedPackage('@opentelemetry/sdk-trace-base', '2'), inCopy(`${scope}/sdk-trace-base`))
-}
-
-/** The README would pack the copy. It gets this checkout's tarballs instead, under the names that it installs. */
+/**
+ * The README would install the copy from Git, and pack it. It gets this checkout's tarballs instead, under the names that
+ * it installs. The step `readme` tests the installation from Git.
+ */
 function packNewPackages(): void {
   const folder = inCopy('tarballs')
   mkdirSync(folder)
@@ -102,17 +98,26 @@ function packNewPackages(): void {
   execFileSync('npm', ['pack', '--pack-destination', folder, '.', './devtools'], options)
   for (const name of readdirSync(folder))
     renameSync(join(folder, name), join(folder, name.replace(/\d.*(?=\.tgz$)/, PREVIOUS.version)))
-  const readme = readFileSync(inCopy('README.md'), 'utf8')
-  const command = /(?<=^```sh pack\n).*/m
-  expect(readme).toMatch(command)
-  writeFileSync(inCopy('README.md'), readme.replace(command, 'export HOLDFAST="$PWD/tarballs"'))
+  let readme = readFileSync(inCopy('README.md'), 'utf8')
+  for (const [command, replacement] of [
+    [/git\+file:\/\/\$HOLDFAST/, `$HOLDFAST/holdfast-${PREVIOUS.version}.tgz`],
+    [/(?<=^```sh locate\n)/m, `cp "${folder}"/*.tgz .\n`],
+    [/(?<=^```sh pack\n).*/m, 'true'],
+  ] as const) {
+    expect(readme).toMatch(command)
+    readme = readme.replace(command, () => replacement)
+  }
+  writeFileSync(inCopy('README.md'), readme)
+  // The README's test commits the files of its repository, which would otherwise be this checkout.
+  execFileSync('git', ['init', '--quiet'], { ...options, cwd: copy })
+  writeFileSync(inCopy('.git/info/exclude'), '/*\n!/README.md\n')
 }
 
 async function runOldTests(project: string, files: readonly string[], { onTestFinished }: TestContext) {
   const report = inCopy(`${project}.json`)
   const args = [
     ...['node_modules/vitest/vitest.mjs', 'run', `--project=${project}`, ...files],
-    ...[`--testNamePattern=^(?!.*${NOT_OF_A_PAGE})`, '--reporter=minimal', '--reporter=json'],
+    ...[`--testNamePattern=^(?!.*(${OMITTED.source}))`, '--reporter=minimal', '--reporter=json'],
     `--testTimeout=${OLD_TEST_MS}`,
     `--outputFile.json=${report}`,
   ]

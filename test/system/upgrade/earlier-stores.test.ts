@@ -1,6 +1,6 @@
 /**
- * Some dumps have the previous release's schema version, but lack columns that it has. The other tests of this
- * folder start from a store that has them, so only this one notices if a migration does not add them.
+ * Some dumps of earlier releases have the same schema version, but different columns. The other tests of this
+ * folder start from a store of the previous release, so only this one notices if a migration does not add a missing column.
  */
 import { expect, it } from 'vitest'
 import { dumps, restore } from '../frozen/restore.ts'

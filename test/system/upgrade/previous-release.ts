@@ -5,19 +5,21 @@ import { join } from 'node:path'
 import { root } from '#support/checkout'
 
 export const PREVIOUS = {
-  commit: '5347761bfe96ac5a98d993ae6df07d923c66fa9c',
-  version: '0.1.0',
-  /** The folder of the package `holdfast` in that commit. */
-  library: 'packages/holdfast',
+  commit: '2f5d93cd919fdba608d24def39d8ffe797f6332e',
+  version: '0.2.0',
   /** Its tests of the README and the tutorials, by their project in its vitest.config.ts. */
   documentationTests: {
-    readme: ['test/docs/readme.test.ts'],
+    readme: ['test/system/docs/readme.test.ts'],
     long: [
-      'test/docs/tutorial.e2e.test.ts',
-      'test/docs/race-tutorial.e2e.test.ts',
-      'test/docs/two-phase-tutorial.e2e.test.ts',
+      'test/system/docs/tutorial.e2e.test.ts',
+      'test/system/docs/race-tutorial.e2e.test.ts',
+      'test/system/docs/two-phase-tutorial.e2e.test.ts',
+      'test/system/docs/guides.e2e.test.ts',
     ],
-    python: ['test/python/microservices-tutorial.e2e.test.ts', 'test/python/guides.e2e.test.ts'],
+    python: [
+      'test/system/python/microservices-tutorial.e2e.test.ts',
+      'test/system/python/guides.e2e.test.ts',
+    ],
   },
 } as const
 
@@ -44,20 +46,20 @@ export function buildPreviousRelease(): void {
   if (existsSync(stamp)) return
   console.log(`Building the previous release, ${PREVIOUS.commit}`)
   rmSync(CHECKOUTS.old, { recursive: true, force: true })
-  extractPreviousRelease(CHECKOUTS.old)
+  extractRelease(PREVIOUS.commit, CHECKOUTS.old)
   for (const args of ['ci --no-audit --no-fund', 'run build'])
     execFileSync('npm', args.split(' '), { cwd: CHECKOUTS.old, env: usersEnv(), stdio: ['ignore', 2, 2] })
   writeFileSync(stamp, '')
 }
 
-/** Writes the files of the release's commit to `folder`. */
-export function extractPreviousRelease(folder: string): void {
+/** Writes the files of a release's commit to `folder`, or only those under `paths`. */
+export function extractRelease(commit: string, folder: string, ...paths: string[]): void {
   let archive: Buffer
   try {
-    archive = execFileSync('git', ['archive', PREVIOUS.commit], { cwd: root, maxBuffer: 2 ** 30 })
+    archive = execFileSync('git', ['archive', commit, ...paths], { cwd: root, maxBuffer: 2 ** 30 })
   } catch (cause) {
     const remedy = 'use a Git clone, and run "git fetch --unshallow" if it is shallow'
-    throw new Error(`cannot read the previous release, commit ${PREVIOUS.commit}: ${remedy}`, { cause })
+    throw new Error(`cannot read the release in commit ${commit}: ${remedy}`, { cause })
   }
   mkdirSync(folder, { recursive: true })
   execFileSync('tar', ['-x', '-C', folder], { input: archive })

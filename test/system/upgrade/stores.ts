@@ -79,7 +79,7 @@ export function connectTo(url: string): <Row>(text: string) => Promise<Row[]> {
   }
 }
 
-async function emptyDatabase(database: Database): Promise<string> {
+export async function emptyDatabase(database: Database): Promise<string> {
   if (database === 'PostgreSQL') {
     const { url, drop } = await freshDatabase()
     onTestFinished(drop)
