@@ -54,7 +54,7 @@ if (!Object.hasOwn(EXAMPLES, name)) {
 
 buildIfStale()
 const [file, , ...fixed] = EXAMPLES[name]
-if (file.endsWith('.ts')) await import('tsx')
+if (file.endsWith('.ts')) await import('./from-sources.mjs')
 // The example runs in this process, so that it receives signals directly.
 process.argv.splice(1, Number.POSITIVE_INFINITY, join(root, file), ...fixed, ...args)
 await import(pathToFileURL(process.argv[1]).href)

@@ -2,7 +2,6 @@
  * `node scripts/test.mjs PROJECT,... [arguments of Vitest]` builds if needed, and runs these projects of
  * vitest.config.ts. `--project NAME` among the arguments replaces them.
  */
-import { tsImport } from 'tsx/esm/api'
 import { buildIfStale, run } from './tool.mjs'
 
 const [defaults, ...args] = process.argv.slice(2)
@@ -13,7 +12,7 @@ const projects = args.some((arg) => arg.startsWith('--project'))
 buildIfStale()
 const needsNamespace = /--project[= ]network\b/.test(args.join(' '))
 if (needsNamespace) {
-  const { prepareNamespace } = await tsImport('../test/system/network/namespace.ts', import.meta.url)
+  const { prepareNamespace } = await import('../test/system/network/namespace.ts')
   prepareNamespace()
 }
 const node = process.execPath

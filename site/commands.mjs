@@ -1,12 +1,8 @@
 /** Generates the page of all commands from the definitions behind `--help`. */
-
-import { join } from 'node:path'
-import { register } from 'tsx/esm/api'
-import { root } from '../scripts/tool.mjs'
+import '../scripts/from-sources.mjs'
 
 // The package does not export its commands, so they are loaded from the sources.
-const sources = register({ namespace: 'commands', tsconfig: join(root, 'tsconfig.json') })
-const load = (path) => sources.import(`../${path}`, import.meta.url)
+const load = (path) => import(new URL(`../${path}`, import.meta.url).href)
 const { toolCommands } = await load('devtools/src/cli/index.ts')
 const { commandSections } = await load('src/cli/commands.ts')
 const { STORE_OPTIONS } = await load('src/cli/open-store.ts')

@@ -1,6 +1,6 @@
 /**
  * Generates the tables in docs/reference/errors.md from `src/core/errors/error-table.ts`.
- * Needs tsx. With `--check` it changes nothing and fails if the page differs.
+ * With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -8,6 +8,8 @@ import { buildSync } from 'esbuild'
 import { onTestFinished } from 'vitest'
 import { type UntilOptions, until } from './wait.ts'
 
+const FROM_SOURCES = new URL('../../scripts/from-sources.mjs', import.meta.url).href
+
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
 /** Loading a source map doubles the time that a fixture needs to start, so it is only for debugging. */
@@ -23,7 +25,7 @@ export interface FixtureOptions {
   readonly args?: readonly string[]
   /** Environment variables for the child, in addition to the variables that it inherits. */
   readonly env?: Readonly<Record<string, string>>
-  /** Runs the file with tsx instead of bundling it. Needed if it starts other files by relative path. */
+  /** Runs the file where it is, instead of bundling it. Needed if it starts other files by relative path. */
   readonly inPlace?: boolean
   /** The caller kills the process. Concurrent tests need this, because Vitest cannot tell whose it is. */
   readonly isKilledByCaller?: boolean
@@ -60,7 +62,7 @@ export function startFixture<Line = Record<string, unknown>>(
   { args = [], env = {}, inPlace = false, isKilledByCaller = false }: FixtureOptions = {},
 ): Fixture<Line> {
   const path = file instanceof URL ? fileURLToPath(file) : file
-  const program = inPlace ? ['--import', 'tsx', path] : [...SOURCE_MAP_FLAGS, bundled(path)]
+  const program = inPlace ? ['--import', FROM_SOURCES, path] : [...SOURCE_MAP_FLAGS, bundled(path)]
   const child = spawn(process.execPath, [...program, ...args], {
     cwd: root,
     env: { ...process.env, ...env },

@@ -44,7 +44,7 @@ it('leaves a rejection unhandled only if the caller ignores it', () => {
     process.on('unhandledRejection', (reason) => console.log(reason))
     channels.fence.trace({}, () => Promise.reject('ignored'))
     channels.fence.trace({}, () => Promise.reject('caught')).catch(() => {})`
-  const output = execFileSync(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script])
+  const output = execFileSync(process.execPath, ['--input-type=module', '-e', script])
   expect(String(output)).toBe('ignored\n')
 })
 

@@ -88,7 +88,7 @@ it('continues the trace after a crash, without a span for a replayed step', asyn
   })
   const handle = await inSpan('request', () => checkout.start(db.hf, undefined))
   const script = fileURLToPath(new URL('crashing-worker.ts', import.meta.url))
-  const child = spawn(process.execPath, ['--import', 'tsx', script, db.url], { stdio: 'inherit' })
+  const child = spawn(process.execPath, [script, db.url], { stdio: 'inherit' })
   expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
   await db.hf.worker([checkout]).start()
   await handle.result()

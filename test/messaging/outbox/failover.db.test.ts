@@ -14,7 +14,7 @@ import { openStore } from './stores.ts'
 
 /**
  * Lets a test simulate a failover by overriding `pg_postmaster_start_time()`. Returns a URL whose connections
- * see the override. `npx tsx scripts/soak/main.ts` tests real failovers.
+ * see the override. `.ci/run soak` tests real failovers.
  */
 async function withChangingServer({ store, at }: { store: Store; at: string }): Promise<string> {
   await store.execute(`create table started as select now() as at;

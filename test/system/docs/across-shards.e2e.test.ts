@@ -61,7 +61,7 @@ it('prints the output that the page shows, and its saga outlasts an outage of th
     function run(file: string, text: string) {
       writeFileSync(folder.file(file), text)
       const options = { cwd: folder.path, env: { ...process.env, ...env } }
-      const running = promisify(execFile)(process.execPath, ['--import', 'tsx', file], options)
+      const running = promisify(execFile)(process.execPath, [file], options)
       onTestFinished(() => void running.child.kill('SIGKILL'))
       return running
     }

@@ -22,7 +22,7 @@ export interface Guide {
   readonly section?: string
   /** If the page has tabs, the heading of the one to follow. */
   readonly tab?: string
-  /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL, and its name as TEST_DATABASE. */
+  /** The packages that the page tells its reader to install, besides Holdfast. With `tsx`, its files run with that. With `pg`, it gets a DATABASE_URL, and its name as TEST_DATABASE. */
   readonly packages: readonly string[]
   /** The variables that the page reads, such as the address of a broker. */
   readonly env?: Readonly<Record<string, string>>
@@ -51,7 +51,7 @@ export async function followGuide({
 }: Guide): Promise<void> {
   using folder = tempFolder('guide')
   await using database = packages.includes('pg') ? await freshDatabase() : undefined
-  linkPackages(folder.path, 'tsx', ...packages)
+  linkPackages(folder.path, ...packages)
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   const blocks = readBlocks(withOnlyTab(readFileSync(join(root, `docs/${section}/${page}.md`), 'utf8'), tab))
   expect.hasAssertions()
@@ -61,7 +61,7 @@ export async function followGuide({
     if (file !== undefined) writeFileSync(folder.file(file), `${text}\n`)
     const output = blocks[i + 1]
     if (output?.info !== 'text') continue
-    const command = file === undefined ? text : `npx tsx ${file}`
+    const command = file === undefined ? text : `${packages.includes('tsx') ? 'npx tsx' : 'node'} ${file}`
     const run = spawnSync('sh', ['-ec', `${NPX}\n${command}`], {
       cwd: folder.path,
       env: {

@@ -24,5 +24,5 @@ export async function runScript(text: string, cwd: string, SHOP: string): Promis
   writeFileSync(join(cwd, 'package.json'), '{ "type": "module" }')
   writeFileSync(join(cwd, 'script.ts'), text)
   const env = { ...process.env, SHOP, TZ: 'America/New_York' }
-  return (await promisify(execFile)(process.execPath, ['--import', 'tsx', 'script.ts'], { cwd, env })).stdout
+  return (await promisify(execFile)(process.execPath, ['script.ts'], { cwd, env })).stdout
 }

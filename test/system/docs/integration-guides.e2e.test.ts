@@ -19,7 +19,7 @@ it('nestjs prints the output that it shows, and its upgrade check runs no pendin
   const [port] = await freePorts(1)
   await followGuide({
     page: 'nestjs',
-    packages: ['@nestjs/common', '@nestjs/core', '@nestjs/platform-express', 'typeorm', 'pg', 'zod'],
+    packages: ['@nestjs/common', '@nestjs/core', '@nestjs/platform-express', 'typeorm', 'pg', 'zod', 'tsx'],
     env: { PORT: `${port}` },
     async afterwards(folder) {
       await using production = await freshHoldfast('postgres')

@@ -20,7 +20,7 @@ const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/background-jobs.m
 function saveFiles() {
   const folder = tempFolder('jobs')
   onTestFinished(() => folder.remove())
-  linkPackages(folder.path, 'zod', 'tsx')
+  linkPackages(folder.path, 'zod')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   for (const { info, file, text } of blocks)
     if (info !== 'text') appendFileSync(folder.file(String(file)), `${text}\n`)
@@ -29,7 +29,7 @@ function saveFiles() {
 
 it('prints what the complete program shows', async () => {
   const env = { ...process.env, DATABASE_URL: undefined }
-  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.ts'], {
+  const { stdout } = await promisify(execFile)(process.execPath, ['main.ts'], {
     cwd: saveFiles().path,
     env,
   })

@@ -13,9 +13,9 @@ const tabOf = (engine: string) => blocks.find(({ text }) => text.includes(`'hold
 
 function outputOf(program: string, packages: string[], env: Record<string, string>): string[] {
   using folder = tempFolder('lock-engines')
-  linkPackages(folder.path, 'tsx', ...packages)
+  linkPackages(folder.path, ...packages)
   writeFileSync(folder.file('main.mts'), program)
-  const run = spawnSync(process.execPath, ['--import', 'tsx', 'main.mts'], {
+  const run = spawnSync(process.execPath, ['main.mts'], {
     cwd: folder.path,
     env: { ...process.env, ...env },
     encoding: 'utf8',

@@ -23,10 +23,10 @@ it('saves one order and sends one event for three equal requests', async () => {
   await using database = await freshPool()
   await database.pool.query('create table orders (id text)')
   using folder = tempFolder('orm-module')
-  linkPackages(folder.path, 'drizzle-orm', 'pg', 'zod', 'tsx')
+  linkPackages(folder.path, 'drizzle-orm', 'pg', 'zod')
   writeFileSync(folder.file('shop.mts'), MODULE)
   writeFileSync(folder.file('main.mts'), MAIN)
-  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.mts'], {
+  const { stdout } = await promisify(execFile)(process.execPath, ['main.mts'], {
     cwd: folder.path,
     env: { DATABASE_URL: database.url },
   })

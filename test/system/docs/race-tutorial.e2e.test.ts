@@ -4,7 +4,7 @@
  */
 
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
@@ -18,11 +18,7 @@ it('leads from an empty folder to a race that is found and fixed', async () => {
   await using database = await freshDatabase()
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  mkdirSync(folder.file('node_modules'))
-  linkPackages(folder.path)
-  for (const name of ['tsx', 'pg']) {
-    symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
-  }
+  linkPackages(folder.path, 'pg')
   let output = ''
   let seen = 0
   for (const { info, text, file } of readBlocks(page)) {

@@ -8,7 +8,7 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
@@ -79,11 +79,7 @@ async function followLine(line: string, how: string): Promise<string | undefined
 /** Simulates `npm install` with symlinks. */
 function prepareFolder(): void {
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  mkdirSync(folder.file('node_modules'))
-  linkPackages(folder.path)
-  for (const name of ['tsx', 'pg', 'zod']) {
-    symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
-  }
+  linkPackages(folder.path, 'pg', 'zod')
 }
 
 /** Expects `text` in the output of the kitchen process or of the last command. Ignores durations. */
@@ -102,7 +98,8 @@ async function expectToSee(text: string, lastOutput: string): Promise<void> {
 function command(line: string): string[] {
   const [start, program = '', ...args] = line.split(' ')
   if (start === 'node') return [program, ...args]
-  return program === 'holdfast' ? [join(root, 'dist/cli/main.js'), ...args] : ['--import', 'tsx', ...args]
+  expect([start, program]).toEqual(['npx', 'holdfast'])
+  return [join(root, 'dist/cli/main.js'), ...args]
 }
 
 async function run(line: string): Promise<{ code: number | null; output: string }> {

@@ -20,13 +20,13 @@ it.each([
   await using database = await freshPool()
   await database.pool.query('create table orders (id text); create table invoices (id text)')
   using folder = tempFolder('library')
-  linkPackages(folder.path, ...new Set([library, 'pg', 'zod', 'tsx']))
+  linkPackages(folder.path, ...new Set([library, 'pg', 'zod']))
   writeFileSync(
     folder.file('shop.mts'),
     blocks.find(({ text }) => text.includes(`'holdfast/${entry}'`))?.text ?? '',
   )
   const env = { DATABASE_URL: database.url }
-  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'shop.mts'], {
+  const { stdout } = await promisify(execFile)(process.execPath, ['shop.mts'], {
     cwd: folder.path,
     env,
   })

@@ -73,7 +73,7 @@ it.each([
     /^bank: PostgreSQL could not be reached at \S+ \(.*ECONNREFUSED.*\)\n$/,
   ],
 ])('prints a one-line error for %j', (args, code, sentence) => {
-  const { status, stderr } = spawnSync(process.execPath, ['--import', 'tsx', fileURLToPath(main), ...args], {
+  const { status, stderr } = spawnSync(process.execPath, [fileURLToPath(main), ...args], {
     encoding: 'utf8',
   })
   expect([status, stderr]).toEqual([code, expect.stringMatching(sentence)])

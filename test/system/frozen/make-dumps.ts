@@ -1,5 +1,5 @@
 /**
- * `npx tsx test/system/frozen/make-dumps.ts` writes the dumps of this version, and records the statements of a new
+ * `node --import ./scripts/from-sources.mjs test/system/frozen/make-dumps.ts` writes the dumps of this version, and records the statements of a new
  * schema version. Run it once, before a release. It needs Debian's packages postgresql and sqlite3.
  *
  * Only the dump of PostgreSQL has two-phase commits, because SQLite cannot prepare a transaction.

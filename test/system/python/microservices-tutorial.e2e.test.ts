@@ -91,7 +91,7 @@ it('charges, refunds and ships each order once, through an outage and a move to 
   const folder = tempFolder('microservices')
   onTestFinished(folder.remove)
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  linkPackages(folder.path, 'express', 'zod', 'tsx', '@opentelemetry')
+  linkPackages(folder.path, 'express', 'zod', '@opentelemetry')
   mkdirSync(folder.file('.venv/bin'), { recursive: true })
   writeFileSync(folder.file('.venv/bin/python'), `#!/bin/sh\nexec "${python}" "$@"\n`, { mode: 0o755 })
 

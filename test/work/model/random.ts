@@ -1,5 +1,5 @@
 /**
- * npx tsx test/work/model/random.ts [seconds] [first seed]
+ * node test/work/model/random.ts [seconds] [first seed]
  *
  * Checks small random sagas, each with up to two kinds of fault. Prints the seed and the shortest
  * counterexample for each problem.
