@@ -9,7 +9,7 @@ updates:
     groups:
       minor:
         update-types: [minor, patch]
-  # The newest version of each library, on which the nightly run tests the adapters.
+  # The newest version of each library, on which CI tests the adapters.
   - package-ecosystem: npm
     directory: /test/integrations/libraries/newest
     schedule:

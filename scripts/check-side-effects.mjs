@@ -28,7 +28,6 @@ const TIMING_FILES = {
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
   'api/adapter/overdue-connections.ts': 'waits for the end of one transaction',
   'store/postgres/postgres-sockets.ts': 'limits one connect',
-  'integrations/libraries/drivers.ts': 'waits for the release of one connection',
   'work/replay/promises/code-promises.ts': 'yields once, so that Node reports unhandled rejections',
   'work/replay/promises/floating-rejections.ts': 'yields once, so that Node reports unhandled rejections',
   'work/job/job-attempt.ts': 'yields once, so that code can begin its next transaction',

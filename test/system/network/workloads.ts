@@ -43,7 +43,7 @@ const executeOwn: Execute = (tx, statement) => tx.execute(statement)
 const PG_CLIENT = { connectionTimeoutMillis: 10_000, keepAlive: true, keepAliveInitialDelayMillis: 30_000 }
 
 /** Returns the settings that docs/explanation/network-failures.md shows for a library that has its own pool. */
-function settingsOf(name: string, version: string, url: string): object | undefined {
+function settingsOf(name: string, url: string): object | undefined {
   const pool = { min: 0, idleTimeoutMillis: 10_000 }
   return {
     'postgres.js': {
@@ -54,7 +54,6 @@ function settingsOf(name: string, version: string, url: string): object | undefi
     },
     knex: { connection: { connectionString: url, ...PG_CLIENT }, pool },
     sequelize: { dialectOptions: PG_CLIENT },
-    'mikro-orm': version === 'oldest' ? { driverOptions: { connection: PG_CLIENT }, pool } : undefined,
   }[name]
 }
 
@@ -92,7 +91,7 @@ export const workloads = {
 
   async library(url: string, name: keyof typeof libraries, version: string, driver: 'pg' | 'postgres.js') {
     const load = createRequire(resolve(`test/integrations/libraries/${version}/package.json`))
-    const settings = settingsOf(driver === 'pg' ? name : driver, version, url)
+    const settings = settingsOf(driver === 'pg' ? name : driver, url)
     const place = { load, driver, at: url, max: undefined, settings }
     const db: Library = await libraries[name](place)
     const findsPool = driver === 'pg' && ['pg', 'drizzle', 'typeorm'].includes(name)
