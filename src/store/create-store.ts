@@ -1,14 +1,17 @@
 import type { ContextCarrier } from '../core/context/carrier.ts'
+import { type Log, silentLog } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
 import type { Deadline } from './engine/deadline.ts'
 import type { Engine } from './engine/engine.ts'
-import { ENGINE } from './orm/engine-of.ts'
+import { ENGINE, isSameDatabase } from './orm/engine-of.ts'
 import { isInOwnCallback } from './orm/own-transactions.ts'
 import { type Sql, sql } from './sql/sql.ts'
 import { TABLE_PREFIX } from './sql/table-prefix.ts'
-import type { Store } from './store.ts'
+import type { Store, TransactionOptions } from './store.ts'
 import { autocommit } from './transaction/autocommit.ts'
+import { isBesideTransaction } from './transaction/enclosing-scope.ts'
+import { findOrigin, holdWrite, type Origin, refusalFor } from './transaction/outside/outside-write.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
 import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
@@ -21,6 +24,7 @@ export interface StoreOptions {
   readonly checksSchema?: boolean | undefined
   readonly clock?: Clock | undefined
   readonly context?: ContextCarrier | undefined
+  readonly log?: Log | undefined
 }
 
 /** Creates a store from an adapter's engine. The store adds the behavior that all databases share. */
@@ -42,6 +46,7 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
     schema,
     schemaCheck: { state: options.checksSchema ? 'due' : 'passed' },
     context: options.context,
+    log: options.log ?? silentLog,
     table(name) {
       let table = tables.get(name)
       if (table === undefined) {
@@ -52,8 +57,13 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
     },
     tableName: (name) => TABLE_PREFIX + name,
 
-    transaction: (work, given = {}) =>
-      runTransaction(context, work, urgentIfNested(given, isInOwnTransaction)),
+    transaction(work, given = {}) {
+      const run = () => runTransaction(context, work, urgentIfNested(given, isInOwnTransaction))
+      const blocker = blockerOf(store, given)
+      return blocker === undefined
+        ? run()
+        : holdWrite(blocker, refusalFor(blocker, 'outside', 'this transaction'), run)
+    },
 
     read: (statement, values) =>
       runTransaction(
@@ -85,6 +95,15 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
   function close(): Promise<void> {
     return engine.close()
   }
+}
+
+/** In `outside`, returns the callback that has the only connection on which this transaction could write. */
+function blockerOf(
+  store: Store,
+  { application, isOfCaller, readOnly }: TransactionOptions,
+): Origin | undefined {
+  if (!isBesideTransaction() || readOnly || !(application || isOfCaller)) return undefined
+  return findOrigin((other) => isSameDatabase(other, store))
 }
 
 /** The application's own transaction holds a connection too, whichever database it is on. */

@@ -77,6 +77,22 @@ export function withInfoAsDebug(log: Log): Log {
   return quiet
 }
 
+/** Makes each call of `log` through `around`. `log` must come from `toLog`. */
+export function aroundLog(log: Log, around: (write: () => void) => void): Log {
+  const method =
+    (level: LogLevel): Log[LogLevel] =>
+    (message, fields) =>
+      around(() => log[level](message, fields))
+  const wrapped = {
+    debug: method('debug'),
+    info: method('info'),
+    warn: method('warn'),
+    error: method('error'),
+  }
+  converted.set(wrapped, wrapped)
+  return wrapped
+}
+
 /** Downgrades the warnings about expected errors to `debug`. `log` must come from `toLog`. */
 export function withExpectedAsDebug(log: Log, isExpected: (error: unknown) => boolean): Log {
   const warn: Log['warn'] = (message, fields) =>

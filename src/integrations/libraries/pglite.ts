@@ -6,7 +6,7 @@ import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { requireTested } from '../../store/orm/members.ts'
 import { findInCallbacks } from './callback-transactions.ts'
 import { queryPglite, revokePglite } from './drivers.ts'
-import { guardPglite } from './outside-writes.ts'
+import { guardPglite } from './guards/outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 
 interface Pglite<Tx> {

@@ -6,8 +6,8 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { isSyncSqlite } from '../../store/orm/drivers.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reopen } from './drivers.ts'
+import { guardSqlite } from './guards/outside-writes.ts'
 import { watchSqliteBegins } from './manual-transactions.ts'
-import { guardSqlite } from './outside-writes.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 
 /**

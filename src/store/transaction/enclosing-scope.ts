@@ -1,14 +1,35 @@
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
-import type { Transaction } from '../store.ts'
+import type { Store, Transaction } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 
-const callbacks = sharedByCopies('callbacks', () => new AsyncVariable<readonly OwnScope[] | undefined>())
+/** The code of a saga between its steps, during one run. */
+export interface ReplayedCode {
+  readonly store: Store
+  /** False once the run has left memory. A timer that its code has started may then serve other callers. */
+  readonly isRunning: boolean
+  /** Makes the saga stuck. */
+  refuse(error: Error): void
+}
+
+/** What `outside` has left. */
+export interface Left {
+  readonly scopes: readonly OwnScope[]
+  /** True if a transaction was open, so that the caller may hold the last connection of a pool. */
+  readonly holdsConnection: boolean
+  /** True in the application's logger, if Holdfast has called it. */
+  readonly isLogger: boolean
+}
+
+/** The transactions whose callbacks have led to a call. The list is empty in a saga's code, and in `outside`. */
+export type Callers = readonly OwnScope[] & { readonly saga?: ReplayedCode; readonly left?: Left }
+
+const callbacks = sharedByCopies('callbacks', () => new AsyncVariable<Callers | undefined>())
 
 /**
  * Runs the callback of `scopes`, so that `enclosingScopes` finds them. Pass undefined for Holdfast's own work.
  */
-export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run: () => T): T {
+export function runAsCallbackOf<T>(scopes: Callers | undefined, run: () => T): T {
   return callbacks.get() === scopes ? run() : callbacks.run(scopes, run)
 }
 
@@ -26,7 +47,7 @@ export function enclosingScopes(): OwnScope[] {
 }
 
 /** Like `enclosingScopes`, but includes the transactions that have ended, and allocates nothing. */
-export function callbackScopes(): readonly OwnScope[] | undefined {
+export function callbackScopes(): Callers | undefined {
   return callbacks.get()
 }
 
@@ -35,17 +56,26 @@ export function isInCallbackOf(scope: OwnScope): boolean {
   return callbacks.get()?.includes(scope) === true
 }
 
-const REPLAYED: readonly OwnScope[] = []
-
 /**
  * Runs a saga's code in a context in which `isReplayed` returns true. The callbacks of its steps run outside
  * that context.
  */
-export function runAsReplayed<T>(run: () => T): T {
-  return callbacks.run(REPLAYED, run)
+export function runAsReplayed<T>(saga: ReplayedCode, run: () => T): T {
+  return callbacks.run(Object.assign([], { saga }), run)
 }
 
 /** True in code that a replay runs again. */
 export function isReplayed(): boolean {
-  return callbacks.get() === REPLAYED
+  return callbacks.get()?.saga !== undefined
+}
+
+/** True in `outside`, if it was called while a transaction was open. */
+export function isBesideTransaction(): boolean {
+  return callbacks.get()?.left?.holdsConnection === true
+}
+
+/** Records that the caller's callbacks are sending a statement, which shows that they are not waiting for a stray write. */
+export function noteStatement(): void {
+  const scopes = callbacks.get()
+  if (scopes !== undefined) for (const scope of scopes) scope.statements += 1
 }

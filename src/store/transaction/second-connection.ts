@@ -6,7 +6,7 @@ import type { Engine } from '../engine/engine.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
-import { enclosingScopes } from './enclosing-scope.ts'
+import { enclosingScopes, isBesideTransaction } from './enclosing-scope.ts'
 
 export const BRIEF_WAIT_MS = 500
 
@@ -25,14 +25,17 @@ export function mayJoin(
   return library?.opener === 'option' && application === true && !isSupervised
 }
 
-/** Makes one of Holdfast's reads urgent if its caller has an open transaction, on any store, because stores can share a pool. */
+/**
+ * Makes one of Holdfast's reads urgent if its caller has an open transaction, on any store, because stores can share a pool.
+ * In `outside`, that holds for every transaction.
+ */
 export function urgentIfNested(
   options: TransactionOptions,
   isInOwnTransaction: () => boolean,
 ): TransactionOptions {
   const isNested =
     options.readOnly && !options.application && (enclosingScopes().length > 0 || isInOwnTransaction())
-  return isNested ? { ...options, urgent: true } : options
+  return isNested || isBesideTransaction() ? { ...options, urgent: true } : options
 }
 
 /** Waits briefly for something that needs another connection. Returns false if it is still running. */

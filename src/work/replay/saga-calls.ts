@@ -1,3 +1,5 @@
+import type { Values } from '../../core/diagnostics/async-variable.ts'
+import type { ReplayedCode } from '../../store/transaction/enclosing-scope.ts'
 import type { LostReceives } from './lost-receives.ts'
 import { CodePromises } from './promises/code-promises.ts'
 
@@ -29,6 +31,18 @@ export class SagaCalls {
   readonly promises = new CodePromises()
   /** The saga's function. */
   code: unknown
+  /** The async context in which that function runs. */
+  context: { readonly replayed: ReplayedCode; readonly values: Values } | undefined
+  /** Is told of each step at once, and may delay it. See saga/captured-values.ts. */
+  beforeEffect:
+    | ((call: {
+        readonly position: string
+        readonly step: string
+        readonly row: unknown
+      }) => Promise<void> | undefined)
+    | undefined
+  /** The error of a write that the function has tried between its calls. */
+  refusal: Error | undefined
   /** Undefined until the first `s.receive`. */
   receives: LostReceives | undefined
 }

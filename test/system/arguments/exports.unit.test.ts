@@ -56,6 +56,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     defineSagaReplies: [HF, must('replies')],
     directBroker: [required({ handle: () => {} })],
     isHoldfastError: TYPE_GUARD,
+    outside: [fn],
     replyToSaga: [HF, TX, may('address'), anything()],
     sagaHandler: [HF, fn, options()],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],

@@ -1,0 +1,162 @@
+/** Finds the statements that a callback sends past its `tx` on `pg`, whichever library has lent the client. */
+import { expiryOf } from '../../../store/engine/deadline.ts'
+import { type DriverCallback, fieldsOf, isStream, textOf } from '../../../store/engine/driver-statement.ts'
+import type { Method } from '../../../store/orm/members.ts'
+import type { PgPoolLike } from '../../../store/postgres/postgres-client.ts'
+import { urgentConnections } from '../../../store/postgres/postgres-urgent.ts'
+import {
+  callbackScopes,
+  isBesideTransaction,
+  runAsCallbackOf,
+} from '../../../store/transaction/enclosing-scope.ts'
+import { forbidsWrites, type Origin } from '../../../store/transaction/outside/outside-write.ts'
+import { isNew, wrap, wrapOnce } from '../wrap-once.ts'
+import { addRoot, openedBy, originOn, rootsOf } from './outside-writes.ts'
+import { type Connection, inOrder, queueOf, refusalOf, sendPast } from './stray-statements.ts'
+import { staleWriteError } from './unfenced-writes.ts'
+
+interface Client {
+  query: Method
+  release(error?: unknown): void
+  getTransactionStatus?(): string
+}
+
+type Send = (...given: unknown[]) => unknown
+
+/** Guards only `pool.query`, for a library that may take a connection in the asynchronous context of another request. */
+export function guardPgPoolQuery(root: object, pool: object): void {
+  const roots = addRoot(pool, root)
+  if (roots === undefined) return
+  wrap(pool, 'query', (call, self, given) => {
+    const origin = originOn(roots)
+    const refusal = isStream(given[0]) ? refusalOf(origin, textOf(given[0])) : undefined
+    const error = refusal ?? staleWriteError(given[0])
+    if (error !== undefined) return failQuery(error, given)
+    if (!forbidsWrites(origin) || isStream(given[0])) return callOutside(call, self, given)
+    return answer(given, (statement) =>
+      sendPast(origin, textOf(statement[0]), {
+        send: async () => callOutside(call, self, statement),
+        async borrow(use) {
+          const client = await (pool as { connect(): Promise<Client> }).connect()
+          return use(connectionOf((...values) => client.query(...values), statement, true)).finally(() =>
+            client.release(),
+          )
+        },
+      }),
+    )
+  })
+  wrap(pool, 'connect', (call, self, given) => {
+    if (!isBesideTransaction()) return call(self, given)
+    // The callbacks that wait for `outside` may have filled the pool.
+    const never = expiryOf(new AbortController().signal)
+    const lending = runAsCallbackOf(undefined, () => urgentConnections(pool as PgPoolLike).connect(never))
+    const [callback] = given
+    if (typeof callback !== 'function') return lending
+    return void lending.then((client) => callback(undefined, client, client.release), callback as Send)
+  })
+}
+
+export function guardPgPool(root: object, pool: object): void {
+  guardPgPoolQuery(root, pool)
+  if (!isNew('outside writes', pool)) return
+  ;(pool as PgPoolLike).on?.('acquire', (client: object) => void openedBy.delete(client))
+  wrap(pool, 'connect', (call, self, given) => {
+    const origin = originOn(rootsOf.get(pool))
+    if (origin === undefined) return callOutside(call, self, given)
+    const lend = (client: Client) => releaseInOrder(guardPgClient(client, origin))
+    const [callback] = given
+    if (typeof callback !== 'function') return (callOutside(call, self, given) as Promise<Client>).then(lend)
+    const guarded = (error: unknown, client?: Client, release?: unknown) =>
+      callback(error, client && lend(client), client?.release ?? release)
+    return callOutside(call, self, [guarded])
+  })
+}
+
+/** Guards a library's own pool, whose `method` resolves to a client of `pg`. */
+export function guardPgLender(lender: object, method: string, roots: ReadonlySet<object>): void {
+  wrap(lender, method, async (call, self, given) => {
+    const origin = originOn(roots)
+    const client = (await callOutside(call, self, given)) as Client
+    if (origin !== undefined) return guardPgClient(client, origin)
+    openedBy.delete(client)
+    return client
+  })
+}
+
+/**
+ * A pool calls back in the asynchronous context of the code that has released or opened the connection, which may be another
+ * request's callback. So its sockets get no context, and a callback gets that of its caller.
+ */
+function callOutside(
+  call: (self: object, given: unknown[]) => unknown,
+  self: object,
+  given: unknown[],
+): unknown {
+  const scopes = callbackScopes()
+  const callback = given.at(-1)
+  if (typeof callback === 'function')
+    given[given.length - 1] = (...answer: unknown[]) => runAsCallbackOf(scopes, () => callback(...answer))
+  return runAsCallbackOf(scopes?.left && scopes, () => call(self, given))
+}
+
+function guardPgClient(client: Client, origin: Origin): Client {
+  openedBy.set(client, origin)
+  wrapOnce('outside writes', client, 'query', (call, self, given) => {
+    const opener = openedBy.get(client)
+    const queue = queueOf(client)
+    if (!forbidsWrites(opener) && queue === undefined) return call(self, given)
+    const send: Send = (...values) => call(self, values)
+    if (!isStream(given[0]))
+      return answer(given, (statement) =>
+        inOrder(client, () =>
+          sendPast(opener, textOf(statement[0]), {
+            send: async () => send(...statement),
+            borrow: (use) => use(connectionOf(send, statement, client.getTransactionStatus?.() === 'I')),
+          }),
+        ),
+      )
+    const refusal = refusalOf(opener, textOf(given[0]))
+    if (refusal !== undefined) throw refusal
+    void inOrder(client, async () => void send(...given))
+    return given[0]
+  })
+  return client
+}
+
+/** A write that nobody awaits must not be sent after the pool has lent its client to somebody else. */
+function releaseInOrder(client: Client): Client {
+  const { release } = client
+  client.release = (error) => {
+    const queue = queueOf(client)
+    if (queue === undefined) release(error)
+    else void queue.then(() => release(error))
+  }
+  return client
+}
+
+function connectionOf(send: Send, statement: unknown[], isIdle: boolean): Connection<unknown> {
+  return {
+    isIdle,
+    send: async () => send(...statement),
+    run: async (text) => ((await send(text)) as { rows: unknown[] }).rows.length,
+  }
+}
+
+/** Calls `run` with the arguments of pg's `query` but its callback, and answers in the form that the caller expects. */
+function answer(given: readonly unknown[], run: (statement: unknown[]) => Promise<unknown>): unknown {
+  const statement = [...given]
+  let callback: DriverCallback | undefined
+  if (typeof statement.at(-1) === 'function') callback = statement.pop() as DriverCallback
+  else if (fieldsOf(statement[0]).callback !== undefined) {
+    callback = fieldsOf(statement[0]).callback
+    statement[0] = { ...fieldsOf(statement[0]), callback: undefined }
+  }
+  const running = run(statement)
+  if (callback === undefined) return running
+  return void running.then((result) => callback(null, result), callback)
+}
+
+function failQuery(error: Error, given: readonly unknown[]): unknown {
+  if (isStream(given[0])) throw error
+  return answer(given, () => Promise.reject(error))
+}
