@@ -149,8 +149,8 @@ export interface SagaDefinition<
    *
    * If you have no other writes, pass `hf` instead of `tx`. The start has then committed when the promise
    * resolves. Inside the callback of a transaction, `hf` is rejected, because the start would survive a
-   * rollback. If you pass `hf` inside a job or a step, a retry does not repeat the start, unless its input
-   * differs or the kind has `debounce`.
+   * rollback. If you pass `hf` inside a job or a step, pass an `id` too, so that a retry does not repeat the
+   * start. Without one, the call throws CONFIG_INVALID, and the calling work becomes stuck.
    *
    * If a saga with the same `id` and input exists, the call starts nothing, and returns its handle with
    * `isNew: false`. This is true even if the saga has failed. With `debounce`, you cannot pass an `id` or a

@@ -14,6 +14,8 @@ import {
 import { isReservedHeader } from '../messaging/broker/record.ts'
 import type { OutboxRow } from '../messaging/outbox/message.ts'
 import type { Outbox, Published } from '../messaging/outbox/outbox.ts'
+import { refuseIfAmbiguous } from '../primitives/idempotency/ambiguous-call.ts'
+import { isHoldfast } from '../store/orm/call-in.ts'
 import type { Store, Transaction } from '../store/store.ts'
 import type { Steps } from '../store/transaction/steps.ts'
 import type { WriteIdentity } from '../work/attempts/application-function.ts'
@@ -60,6 +62,11 @@ export function publishingMethods(store: Store, outbox: Outbox, topic: string, f
   const identityOf = (id: string | undefined): WriteIdentity | undefined =>
     id === undefined ? undefined : ['publish', topic, id]
 
+  const refusalOf = (subject: string, tx: unknown, events: readonly (PublishOptions | undefined)[]) =>
+    isHoldfast(tx) && Array.isArray(events) && events.some((event) => event?.id === undefined)
+      ? refuseIfAmbiguous(`${subject} on "${topic}"`, store)
+      : undefined
+
   /** Checks and encodes an event. `forget` must be called if its row is not added. */
   function* prepare(tx: Transaction, type: string, data: unknown, given: PublishOptions | undefined) {
     const options = given === undefined ? undefined : resolvePublishOptions(given)
@@ -86,6 +93,7 @@ export function publishingMethods(store: Store, outbox: Outbox, topic: string, f
 
   return {
     publish: (tx: unknown, type: string, data: unknown, options?: PublishOptions): Promise<Published> =>
+      refusalOf(one.subject, tx, [options]) ??
       stepsInOrAlone(
         tx,
         one,
@@ -98,6 +106,7 @@ export function publishingMethods(store: Store, outbox: Outbox, topic: string, f
       ),
 
     publishMany: (tx: unknown, events: readonly GivenEvent[]): Promise<Published[]> =>
+      refusalOf(many.subject, tx, events) ??
       stepsInOrAlone(
         tx,
         many,

@@ -8,6 +8,8 @@ interface RunningAttempt {
   /** The idempotency key. */
   readonly key: string
   readonly state: 'running' | 'succeeded' | 'failed'
+  /** Makes the work stuck with this error when the attempt ends, because only new code can help. */
+  refuse(error: Error): void
 }
 
 /** The running attempt of a job or a step. `work/attempts/single-attempt.ts` sets it. */

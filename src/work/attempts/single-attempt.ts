@@ -14,7 +14,7 @@ import type { Guard } from '../../store/transaction/guard.ts'
 import { type GuardSource, runGuarded } from '../../store/transaction/guards.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Attempt } from './late-attempts.ts'
-import { isNotApplied } from './retry-policy.ts'
+import { isNotApplied, needsNewCode } from './retry-policy.ts'
 import { type ReceivingRun, receiptGuard } from './write-receipts.ts'
 
 export interface AttemptContext {
@@ -76,6 +76,8 @@ export class RunningStep implements GuardSource {
    * code has caught it, because the work of that call was skipped.
    */
   misuse: Error | undefined
+  /** Like `misuse`, but it makes the work stuck. */
+  refusal: Error | undefined
   hasFailedTransaction = false
   /**
    * The errors of the transactions that have failed in an outage of the store. An entry is removed if the
@@ -100,6 +102,11 @@ export class RunningStep implements GuardSource {
 
   get signal(): AbortSignal {
     return this.#controller.signal
+  }
+
+  refuse(error: Error): void {
+    needsNewCode.add(error)
+    this.refusal ??= error
   }
 
   /** Records that a transaction of this attempt has failed. `transaction` is its key in `outages`. */
@@ -304,7 +311,7 @@ export class SingleAttempt<T> {
       const running = new RunningStep(this.#limits.run, this.#subject, this.#controller)
       function fail(error: unknown): void {
         running.state = 'failed'
-        reject(error)
+        reject(running.refusal ?? error)
       }
       trackWorkerCode(() => runGuarded(running, () => runningStep.run(running, work, this))).then(
         (value) => {

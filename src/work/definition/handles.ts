@@ -166,7 +166,10 @@ type PayloadArguments<Payload> = undefined extends Payload
 export type SignalArguments = [name: string, payload?: unknown, options?: SignalOptions]
 
 export interface SignalOptions {
-  /** Identifies duplicates of the signal. Default: each call sends a new signal. */
+  /**
+   * Identifies duplicates of the signal. A job or a step that passes no `tx` must set it. Default: each call sends a new
+   * signal.
+   */
   readonly id?: string
 }
 

@@ -4,6 +4,7 @@
  * are logged at the level `debug`.
  */
 import { isRefusal, recordError } from '../../core/error-record.ts'
+import { needsNewCode } from '../attempts/retry-policy.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import { hasFailedAlike } from '../rows/failed-attempts.ts'
 import { type CallRow, STAGE } from '../rows/rows.ts'
@@ -34,7 +35,7 @@ export function logRetry(run: WorkRun, attempt: Failure, counts: boolean): void 
  */
 export function logLastAttempt(run: WorkRun, failure: Failure): void {
   const { row, error } = failure
-  if (row.stage !== STAGE.begun || isRefusal(recordError(error))) return
+  if (row.stage !== STAGE.begun || isRefusal(recordError(error)) || needsNewCode.has(error as object)) return
   if (!run.isJob) log(run, 'step failed', failure)
   else if (run.replay.reversals.get(row.position)?.compensate)
     log(run, 'job failed; running onFailure', failure)

@@ -22,6 +22,7 @@ import type { Supervisor } from '../../primitives/callback/run-application-code.
 import { callFunction } from '../attempts/application-function.ts'
 import {
   COMPENSATION_RETRY,
+  needsNewCode,
   type ResolvedPolicy,
   type RetryPolicy,
   retryPolicy,
@@ -261,7 +262,7 @@ async function attemptUntilSettled(
   } else if (
     isHoldfastError(attempted.error, 'TRANSACTION_ENDED') ||
     (!branch.signal.aborted &&
-      (branch.forward || (isPivot && attempted.unknown) || attempted.error instanceof UnstorableResult))
+      (branch.forward || (isPivot && attempted.unknown) || isFaultOfCode(attempted.error)))
   ) {
     // Leave the call unfinished, because an operator decides whether to retry it. This includes a step whose
     // result cannot be stored: the step has succeeded, but without the result its compensation would not know
@@ -284,6 +285,10 @@ async function attemptUntilSettled(
   if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
   await failpoint('work.step.recorded')
   return settled
+}
+
+function isFaultOfCode(error: unknown): boolean {
+  return error instanceof UnstorableResult || needsNewCode.has(error as object)
 }
 
 async function attemptAndEncode(

@@ -19,8 +19,7 @@ import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
 import { inIndex } from '../rows/conditions.ts'
 import { startDebounced } from '../rows/debounce.ts'
-import { INPUT_CHECK, type NewItem, type WorkPhase } from '../rows/rows.ts'
-import { isCancelRequested } from '../rows/signals.ts'
+import { INPUT_CHECK, type NewItem } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { encodeWorkValue, hashValue } from '../rows/value.ts'
 import { hasOutput, withMissingFields } from './input-schema.ts'
@@ -33,12 +32,6 @@ export interface Started {
   readonly incarnation?: number
   /** Set if this start has inserted the row. */
   readonly startedAtMs?: number
-  /** The phase of the existing item, if the start was deduplicated. */
-  readonly phase?: WorkPhase
-  /** True if somebody has asked the existing item to cancel. */
-  readonly isCancelled?: boolean
-  /** True if an earlier attempt of the caller has made this start. See caused-starts.ts. */
-  readonly isRepeat?: boolean
 }
 
 /**
@@ -48,11 +41,9 @@ export interface Started {
 interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
   readonly id: string
   readonly name: string
-  readonly phase: WorkPhase
   readonly incarnation: unknown
   readonly input_check: unknown
   readonly is_free: unknown
-  readonly is_cancelled: unknown
   /** The stored input. It is read only if its hash differs from that of the new start. */
   input?: string | null
 }
@@ -83,13 +74,7 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
       const difference = differenceOf(item, found)
       if (Number(found.is_free) === 1) free.push(found)
       else if (difference === undefined)
-        outcomes.set(item, {
-          id: found.id,
-          isNew: false,
-          incarnation: Number(found.incarnation),
-          phase: found.phase,
-          isCancelled: Number(found.is_cancelled) === 1,
-        })
+        outcomes.set(item, { id: found.id, isNew: false, incarnation: Number(found.incarnation) })
       else yield* refuse(tx, items, outcomes, item, difference, found.id === item.id)
     }
     yield* remove(tx, free, IS_FREE)
@@ -119,10 +104,9 @@ function* readExisting(tx: Transaction, items: readonly NewItem[]): Steps<Existi
   const { table, dialect } = tx.store
   const select = sql`
     select
-      id, name, phase, incarnation, input_hash, input_check,
+      id, name, incarnation, input_hash, input_check,
       case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
-      case when ${IS_FREE} then 1 else 0 end as is_free,
-      case when phase = 'cancelled' or (phase <> 'completed' and ${isCancelRequested(tx.store)}) then 1 else 0 end as is_cancelled
+      case when ${IS_FREE} then 1 else 0 end as is_free
     from ${table('work')} as s`
   const ids = items.map(({ id }) => id)
   const keys = items.flatMap(({ uniqueKey }) => uniqueKey ?? [])

@@ -40,7 +40,7 @@ describe.each(storeKinds)('a later drain on %s', (kind) => {
     const orders = hf.topic('orders', ORDERS)
     const handled: string[] = []
     const order = hf.job('order', async () => {
-      await orders.publish(hf, 'paid', 'soup')
+      await orders.publish(hf, 'paid', 'soup', { id: 'soup' })
       await until(() => handled.length > 0)
     })
     const worker = hf.worker([order, orders.consumer('kitchen', { paid: (_, id) => handled.push(id) })])

@@ -14,7 +14,6 @@ type Call = () => Promise<unknown>
 /** Builds the calls that a test can make. Their arguments are the ids or keys that identify a call. */
 async function callsOf({ hf, orders }: Shop) {
   const plain = hf.job('plain', (_: unknown) => {})
-  const unique = hf.job('unique', (_: string[]) => {}, { uniqueKey: ([key]) => String(key) })
   const debounced = hf.job('debounced', (_: string) => {}, { debounce: { periodMs: HOUR } })
   const refunds = hf.topic('refunds', { events: { placed: Order }, key: ({ id }) => id })
   const approval = hf.saga('approval', (s) => s.receive('approved'))
@@ -26,7 +25,7 @@ async function callsOf({ hf, orders }: Shop) {
   return {
     once: (scope: string, idempotencyKey: string) => () =>
       hf.once({ scope, idempotencyKey }, (tx) => record(tx, 'once')),
-    start: (id?: string) => () => plain.start(hf, 1, id === undefined ? {} : { id }),
+    start: (id: string) => () => plain.start(hf, 1, { id }),
     startMany:
       (...ids: string[]) =>
       () =>
@@ -34,16 +33,11 @@ async function callsOf({ hf, orders }: Shop) {
           hf,
           ids.map((id) => ({ input: 1, id })),
         ),
-    unique:
-      (...input: string[]) =>
-      () =>
-        unique.start(hf, input),
     debounced: (input: string) => () => debounced.start(hf, input),
     publish: (id: string) => () => orders.publish(hf, 'placed', event, { id }),
     publishRefund: (id: string) => () => refunds.publish(hf, 'placed', event, { id }),
     cancelEvent: (id: string) => () => orders.cancel(hf, id),
-    signal: (saga: string, id?: string) => () =>
-      approval.get(`saga ${saga}`).signal('approved', true, id === undefined ? {} : { id }),
+    signal: (saga: string, id: string) => () => approval.get(`saga ${saga}`).signal('approved', true, { id }),
     cancel: (saga: string) => () => approval.get(`saga ${saga}`).cancel(),
     schedule: (id: string) => () => plain.schedule(hf, 1, { id, cron: DISTANT_CRON }),
     unschedule: (id: string) => () => plain.unschedule(hf, id),
@@ -62,7 +56,6 @@ const REPAIRED: Record<string, Program> = {
     start('2'),
     start('1'),
   ],
-  'a start with a unique key': ({ unique }) => [unique('a'), unique('a')],
   'a debounced start': ({ debounced }) => [debounced('a'), debounced('a')],
   'an event with an id': ({ publish }) => [publish('1'), publish('1')],
   'the cancellation of an event': ({ cancelEvent }) => [cancelEvent('1'), cancelEvent('1')],
@@ -78,14 +71,14 @@ const SKIPPED: Record<string, Program> = {
     once('a', '1'),
     once('b', '1'),
   ],
-  'a start without an id': ({ start }) => [start(), start()],
+  'a start, followed by a start with another id': ({ start }) => [start('1'), start('2')],
   'startMany, followed by startMany with only some of the items': ({ startMany }) => [
     startMany('1', '2'),
     startMany('1'),
   ],
-  'a start, followed by a start with the same unique key but another input': ({ unique }) => [
-    unique('a', '1'),
-    unique('a', '2'),
+  'a debounced start, followed by one with the same key but another input': ({ debounced }) => [
+    debounced('a'),
+    debounced('b'),
   ],
   'an event, followed by an event with the same id in another topic': (calls) => [
     calls.publish('1'),
@@ -96,7 +89,7 @@ const SKIPPED: Record<string, Program> = {
     signal('a', '1'),
     signal('b', '1'),
   ],
-  'a signal without an id': ({ signal }) => [signal('a'), signal('a')],
+  'a signal, followed by a signal with another id': ({ signal }) => [signal('a', '1'), signal('a', '2')],
   'hf.transaction, which has no key by which to recognize a repeat': ({ transaction }) => [
     transaction,
     transaction,

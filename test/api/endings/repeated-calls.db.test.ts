@@ -1,19 +1,24 @@
-/** An attempt fails after it has started work, published an event or sent a signal, and its retry does so again. */
-import { type JobContext, sql } from 'holdfast'
+/** An attempt starts work, publishes an event or sends a signal, and might fail afterwards. */
+import { type JobContext, outside, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, type StoreKind, storeKinds } from '#support/stores'
-import { until } from '#support/wait'
 import { freshShop, record } from '../messages/shop.ts'
 import { ADA, HOUR, refuse, retry } from './shop.ts'
 
 /** One customer appears twice on purpose. */
 const CUSTOMERS = ['ada', 'bob', 'bob']
+const AMBIGUOUS = /named transaction.*\{ id \}.*hf\.transaction.*outside\(/
 
-/** `charges` has the idempotency key of each call to the payment provider. */
+/** `charges` has the idempotency key of each call to the payment provider. The calls pass ids once `world.hasIds` is set. */
 async function openWorld(kind: StoreKind) {
-  const [shop, other] = [await freshShop(kind), await freshShop(kind)]
+  const errors: string[] = []
+  const log = {
+    ...silentLog,
+    error: (_: string, fields: { err?: Error }) => errors.push(String(fields.err?.message)),
+  }
+  const [shop, other] = [await freshShop(kind, { log }), await freshShop(kind, { log })]
   const { hf, orders } = shop
   const charges: string[] = []
   const pay = (_: string, { idempotencyKey }: { idempotencyKey: string }) => void charges.push(idempotencyKey)
@@ -25,49 +30,95 @@ async function openWorld(kind: StoreKind) {
     for (;;) await s.receive('pay').then(() => s.step('pay', (step) => pay('', step)))
   })
   const { signal } = await till.start(hf, undefined)
-  const each = (call: (customer: string) => Promise<unknown>) => async () => {
-    for (const customer of CUSTOMERS) await call(customer)
+  const items = (): [customer: string, { id?: string }][] =>
+    CUSTOMERS.map((customer, i) => [customer, world.hasIds ? { id: `item ${i}` } : {}])
+  const each = (call: (customer: string, options: { id?: string }) => Promise<unknown>) => async () => {
+    for (const item of items()) await call(...item)
   }
   const calls = {
-    start: each((customer) => charge.start(hf, customer)),
-    'concurrent starts': () => Promise.all(CUSTOMERS.map((customer) => charge.start(hf, customer))),
+    start: each((customer, id) => charge.start(hf, customer, id)),
+    run: each((customer, id) => charge.run(customer, id)),
+    'concurrent starts': () => Promise.all(items().map(([customer, id]) => charge.start(hf, customer, id))),
     startMany: () =>
       charge.startMany(
         hf,
-        CUSTOMERS.map((input) => ({ input })),
+        items().map(([input, id]) => ({ input, ...id })),
       ),
-    'a start with a unique key': each((customer) => unique.start(hf, customer)),
-    'a start in another store': each((customer) => elsewhere.start(other.hf, customer)),
-    publish: each((id) => orders.publish(hf, 'placed', { id, n: 1 })),
-    signal: each((customer) => signal('pay', customer)),
+    'a start with a unique key': each((customer, id) => unique.start(hf, customer, id)),
+    'a start in another store': each((customer, id) => elsewhere.start(other.hf, customer, id)),
+    publish: each((customer, id) => orders.publish(hf, 'placed', { id: customer, n: 1 }, id)),
+    publishMany: () =>
+      orders.publishMany(
+        hf,
+        items().map(([customer, id]) => ({ type: 'placed', data: { id: customer, n: 1 }, ...id })),
+      ),
+    signal: each((customer, id) => signal('pay', customer, id)),
   }
   async function drain(work: Parameters<typeof hf.worker>[0], alwaysReplay = false) {
     await hf.worker([...work, charge, unique, bills, till], { alwaysReplay }).drain()
     await other.hf.worker([elsewhere]).drain()
   }
-  return { ...shop, other, charges, charge, elsewhere, calls, drain }
+  const retryByHand = (id: string) =>
+    createAdmin(hf).run({ action: 'work.retry', filter: { ids: [id] } }, ADA)
+  const world = {
+    ...shop,
+    other,
+    errors,
+    charges,
+    charge,
+    elsewhere,
+    calls,
+    drain,
+    retryByHand,
+    hasIds: false,
+  }
+  return world
 }
 
 type World = Awaited<ReturnType<typeof openWorld>>
 
-const failsOnce =
-  (call: () => Promise<unknown>) =>
-  async ({ attempt }: { attempt: number }) => {
+/** Fails after the first call that has succeeded. */
+function failsOnce(call: () => Promise<unknown>) {
+  let hasFailed = false
+  return async () => {
     await call()
-    if (attempt === 1) throw new Error('503')
+    if (hasFailed) return
+    hasFailed = true
+    throw new Error('503')
   }
+}
 
+const undo =
+  ({ charges }: World) =>
+  () =>
+    void charges.push('undone')
+
+/** Each has the state in which it ends. None may run `undo`. */
 const CALLERS = {
-  'a step': ({ hf }, call) => hf.saga('caller', (s) => s.step('bill', failsOnce(call), { retry: retry(2) })),
-  'a compensation': ({ hf }, call) =>
-    hf.saga('caller', (s) =>
-      s.step('bill', () => refuse(), { compensate: failsOnce(call), compensateRetry: retry(2) }),
-    ),
-  onFailure: ({ hf }, call) =>
-    hf.job('caller', () => refuse(), { onFailure: (_, context) => failsOnce(call)(context) }),
-} satisfies Record<string, (world: World, call: () => Promise<unknown>) => unknown>
+  'a job': [
+    'completed',
+    (world, call) => world.hf.job('caller', call, { retry: retry(3), onFailure: undo(world) }),
+  ],
+  'a step': [
+    'completed',
+    (world, call) =>
+      world.hf.saga('caller', (s) => s.step('bill', call, { retry: retry(3), compensate: undo(world) })),
+  ],
+  'a pivot': [
+    'completed',
+    ({ hf }, call) => hf.saga('caller', async (s) => void (await s.pivot('bill', call, { retry: retry(3) }))),
+  ],
+  'a compensation': [
+    'failed',
+    ({ hf }, call) =>
+      hf.saga('caller', (s) =>
+        s.step('bill', () => refuse(), { compensate: call, compensateRetry: retry(3) }),
+      ),
+  ],
+  onFailure: ['failed', ({ hf }, call) => hf.job('caller', () => refuse(), { onFailure: call })],
+} satisfies Record<string, [string, (world: World, call: () => Promise<void>) => unknown]>
 
-describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a call without tx in an attempt on %s', (kind) => {
   /** Runs a job whose attempts are these functions. Each but the last then fails. */
   async function attempt(world: World, ...attempts: ((context: JobContext) => Promise<unknown>)[]) {
     async function work(_: unknown, context: JobContext) {
@@ -80,81 +131,108 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
     await handle.result()
   }
 
+  /** The caller must become stuck without any effect, and have each effect once after a deploy has added ids. */
+  async function repair(world: World, name: keyof typeof CALLERS, call: () => Promise<unknown>) {
+    const [state, define] = CALLERS[name]
+    const caller = define(world, failsOnce(call))
+    const handle = await caller.start(world.hf, undefined)
+    await world.drain([caller])
+    expect([await handle.state(), world.charges]).toEqual(['stuck', []])
+    expect(world.errors[0]).toMatch(AMBIGUOUS)
+    await expect(handle.result()).rejects.toThrow(AMBIGUOUS)
+
+    world.hasIds = true
+    await world.retryByHand(handle.id)
+    await world.drain([caller])
+    expect([await handle.state(), world.charges.length, new Set(world.charges).size]).toEqual([state, 3, 3])
+  }
+
   it.for([
     'start',
+    'run',
     'concurrent starts',
     'startMany',
     'a start with a unique key',
     'a start in another store',
     'publish',
+    'publishMany',
     'signal',
-  ] as const)('of a job does not repeat %s, and keeps equal calls apart', async (name) => {
+  ] as const)('makes a job stuck at %s without an id, and takes effect once with one', async (name) => {
     const world = await openWorld(kind)
-    await attempt(world, world.calls[name], world.calls[name])
-    expect([world.charges.length, new Set(world.charges).size]).toEqual([3, 3])
+    await repair(world, 'a job', world.calls[name])
   })
 
-  it.for(Object.entries(CALLERS))('of %s repeats neither its starts nor its events', async ([, define]) => {
-    const world = await openWorld(kind)
-    const caller = define(world, () => world.calls.start().then(world.calls.publish))
-    await caller.start(world.hf, undefined)
-    await world.drain([caller])
-    expect([world.charges.length, new Set(world.charges).size]).toEqual([6, 6])
+  it.for(Object.keys(CALLERS) as (keyof typeof CALLERS)[])(
+    'makes %s stuck even if it catches the error',
+    async (name) => {
+      const world = await openWorld(kind)
+      await repair(world, name, () => world.calls.start().catch(() => {}))
+    },
+  )
+
+  it('makes a job stuck that wraps the error, or does not await the call', async () => {
+    const { hf, charge, drain, charges } = await openWorld(kind)
+    const jobs = [
+      hf.job('wraps', () => charge.start(hf, 'ada').then(undefined, () => refuse())),
+      hf.job('forgets', () => void charge.start(hf, 'ada')),
+    ]
+    const handles = await Promise.all(jobs.map((job) => job.start(hf, undefined)))
+    await drain(jobs)
+    expect([await Promise.all(handles.map(({ state }) => state())), charges]).toEqual([
+      ['stuck', 'stuck'],
+      [],
+    ])
   })
 
-  it('of a handler does not repeat its starts in another store', async () => {
+  it('commits no transaction step that has caught the refusal of a start in another store', async () => {
     const world = await openWorld(kind)
-    const forward = failsOnce(world.calls['a start in another store'])
-    const consumer = world.orders.consumer('forward', { cancelled: (_tx, _data, event) => forward(event) })
+    const start = () => world.calls['a start in another store']().catch(() => {})
+    const saga = world.hf.saga('caller', (s) =>
+      s.transaction('bill', (tx) => record(tx, 'billed').then(start)),
+    )
+    const handle = await saga.start(world.hf, undefined)
+    await world.drain([saga])
+    expect([await handle.state(), await world.effects(), world.charges]).toEqual(['stuck', [], []])
+  })
+
+  it("keeps a handler's event until its starts in another store have ids", async () => {
+    const world = await openWorld(kind)
+    async function forward() {
+      await world.calls['a start in another store']().catch(() => {})
+      world.hasIds = true
+    }
+    const consumer = world.orders.consumer('forward', {
+      cancelled: (tx) => record(tx, 'forwarded').then(forward),
+    })
     await world.orders.publish(world.hf, 'cancelled', { id: 'a', n: 1 })
     await world.drain([consumer])
-    expect(world.charges).toHaveLength(3)
+    expect([world.charges.length, await world.effects()]).toEqual([3, ['forwarded']])
+    expect(world.errors[0]).toMatch(AMBIGUOUS)
   })
 
-  it('repeats nothing under alwaysReplay', async () => {
+  it('repeats nothing under alwaysReplay if it has ids', async () => {
     const world = await openWorld(kind)
+    world.hasIds = true
     const job = world.hf.job('caller', () => world.calls.start().then(world.calls.publish))
     const handle = await job.start(world.hf, undefined)
     await world.drain([job], true)
     expect([await handle.state(), new Set(world.charges).size]).toEqual(['completed', 6])
   })
 
-  it('starts only the new items of a list that has changed', async () => {
-    const world = await openWorld(kind)
-    const bill =
-      (...customers: string[]) =>
-      () =>
-        Promise.all(customers.map((one) => world.charge.start(world.hf, one)))
-    await attempt(world, bill('ada', 'bob'), bill('eve', 'bob', 'ada'))
-    expect(world.charges).toHaveLength(3)
-  })
-
-  it('is not confused by a start that was rolled back, or that hf.once skips', async () => {
+  it('takes effect once in a named transaction or in hf.once, and keeps equal calls apart', async () => {
     const world = await openWorld(kind)
     const { hf, charge } = world
-    const start = () => charge.start(hf, 'ada')
-    const rolledBack = () =>
-      hf.transaction((tx) => charge.start(tx, 'ada').then(() => refuse())).catch(() => {})
-    const once = () => hf.once({ idempotencyKey: 'a' }, (tx) => charge.start(tx, 'ada').then(() => {}))
-    await attempt(
-      world,
-      () => rolledBack().then(start).then(once),
-      () => once().then(start).then(start),
-    )
-    expect(new Set(world.charges).size).toBe(3)
+    async function bill({ transaction }: JobContext) {
+      await transaction('bill', async (tx) => {
+        for (const customer of CUSTOMERS) await charge.start(tx, customer)
+      })
+      await hf.once({ idempotencyKey: 'a' }, (tx) => charge.start(tx, 'ada').then(() => {}))
+    }
+    await attempt(world, bill, bill)
+    expect([world.charges.length, new Set(world.charges).size]).toEqual([4, 4])
   })
 
-  it('gives equal starts in two stores, and those of two jobs, their own keys', async () => {
-    const world = await openWorld(kind)
-    const job = world.hf.job('caller', () =>
-      world.calls.start().then(world.calls['a start in another store']),
-    )
-    await job.startMany(world.hf, [{ input: undefined }, { input: undefined }])
-    await world.drain([job])
-    expect(new Set(world.charges).size).toBe(12)
-  })
-
-  it('repeats the starts and events of a transaction that it commits again, which may have other writes', async () => {
+  it('takes effect in every attempt in hf.transaction, with the writes that it belongs to', async () => {
     const world = await openWorld(kind)
     const { hf, orders, charge } = world
     const pay = (order: string) => () =>
@@ -167,28 +245,43 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
     expect([await world.effects(), new Set(world.charges).size]).toEqual([['first', 'second'], 4])
   })
 
-  it('starts work anew that an earlier attempt has cancelled, but only once', async () => {
+  it('takes effect in every attempt in outside', async () => {
     const world = await openWorld(kind)
-    const log: string[] = []
-    const hold = world.hf.saga('hold', async (s) => {
-      await s.step('hold', () => void log.push('hold'), { compensate: () => void log.push('release') })
-      await s.receive('paid')
-    })
-    await world.hf.worker([hold]).start()
-    const start = () => hold.start(world.hf, undefined)
-    const withdraw = async () => {
-      const handle = await start()
-      await until(() => log.length === 1)
-      await handle.cancel()
-    }
-    await attempt(world, withdraw, start, start)
-    await until(() => log.length === 3)
-    const holds = (await createAdmin(world.hf).work())?.items.filter(({ name }) => name === 'hold')
-    expect([log.toSorted(), holds?.length]).toEqual([['hold', 'hold', 'release'], 2])
+    const start = () => outside(world.calls.start)
+    await attempt(world, start, start)
+    expect(new Set(world.charges).size).toBe(6)
   })
 
-  it('repeats no start when an operator retries the job after a week', async () => {
+  it('may start a debounced job without an id', async () => {
+    const { hf } = await freshShop(kind)
+    let runs = 0
+    const recount = hf.job('recount', () => void runs++, { debounce: { periodMs: HOUR } })
+    const job = hf.job(
+      'caller',
+      failsOnce(() => recount.start(hf, undefined)),
+      { retry: retry(2) },
+    )
+    const handle = await job.start(hf, undefined)
+    await advance(hf.worker([job, recount]), 2 * HOUR)
+    expect([await handle.state(), runs]).toEqual(['completed', 1])
+  })
+
+  it('needs no id in a timer that a completed job has left behind', async () => {
     const world = await openWorld(kind)
+    const ended = Promise.withResolvers<void>()
+    let later: Promise<unknown> | undefined
+    await attempt(world, async () => {
+      later = ended.promise.then(world.calls.start)
+    })
+    ended.resolve()
+    await later
+    await world.drain([])
+    expect(world.charges).toHaveLength(3)
+  })
+
+  it('repeats no start with an id when an operator retries the job after a week', async () => {
+    const world = await openWorld(kind)
+    world.hasIds = true
     let isDown = true
     const job = world.hf.job('caller', () => world.calls.start().then(() => (isDown ? refuse() : undefined)))
     const worker = world.hf.worker([job, world.charge])
@@ -196,67 +289,31 @@ describe.each(inThisRun(storeKinds))('a retried attempt on %s', (kind) => {
     await worker.drain()
     await advance(worker, 7 * 24 * HOUR)
     isDown = false
-    await createAdmin(world.hf).run(
-      { action: 'work.retry', filter: { ids: [handle.id] }, acceptRepeats: ['run'] },
-      ADA,
-    )
+    await world.retryByHand(handle.id)
     await worker.drain()
     expect([await handle.state(), world.charges.length]).toEqual(['completed', 3])
   })
 
-  describe('that awaits another job', () => {
-    it.for(['run', 'start'])('gets a fresh answer from %s, under the same idempotency key', async (how) => {
-      const { hf, effects } = await freshShop(kind)
-      const keys: string[] = []
-      const status = hf.job('status', async (_, { idempotencyKey, transaction }) => {
-        await transaction('ask', (tx) => tx.execute(sql`insert into effect (what) values ('asked')`))
-        if (keys.push(idempotencyKey) === 3) return 'ready'
-        return how === 'run' ? undefined : 'pending'
-      })
-      const ask = () =>
-        how === 'run' ? status.run(undefined) : status.start(hf, undefined).then((handle) => handle.result())
-      async function poll() {
-        if ((await ask()) !== 'ready') throw new Error('not yet')
-      }
-      const job = hf.job('poll', poll, { retry: retry(3) })
-      const handle = await job.start(hf, undefined)
-      await hf.worker([job, status]).drain()
-      expect([await handle.state(), new Set(keys).size, await effects()]).toEqual(['completed', 1, ['asked']])
-    })
+  it('keeps the jobs that a job has started without ids for one day, like any other', async () => {
+    const world = await openWorld(kind)
+    const { hf, charge } = world
+    await attempt(world, () => hf.transaction((tx) => charge.start(tx, 'ada')))
+    await advance(hf.worker([charge]), 48 * HOUR)
+    const left = await createAdmin(hf).work({ filter: { name: 'charge' } })
+    expect([world.charges.length, left?.items]).toEqual([1, []])
+  })
 
-    it('does not repeat the jobs that it has started and that return nothing', async () => {
-      const world = await openWorld(kind)
-      const bill = async () => Promise.all((await world.calls.startMany()).map((handle) => handle.result()))
-      await attempt(world, bill, bill)
-      expect(world.charges).toHaveLength(3)
-    })
-
-    it('runs a failed job again under the same idempotency key', async () => {
-      const { hf } = await freshShop(kind)
-      const keys: string[] = []
-      const pay = hf.job('pay', (_, { idempotencyKey }) =>
-        keys.push(idempotencyKey) < 3 ? refuse() : undefined,
-      )
-      const job = hf.job('order', () => pay.run().catch(() => Promise.reject(new Error('503'))), {
-        retry: retry(3),
-      })
-      const handle = await job.start(hf, undefined)
-      await hf.worker([job, pay]).drain()
-      expect([await handle.state(), keys.length, new Set(keys).size]).toEqual(['completed', 3, 1])
-    })
-
-    it('runs a saga again only if it has failed', async () => {
-      const { hf } = await freshShop(kind)
-      let bookings = 0
-      const book = hf.saga('book', (s) => s.step('book', () => (++bookings === 1 ? refuse() : undefined)))
-      async function work(_: unknown, { attempt }: JobContext) {
-        await book.run().catch(() => {})
-        if (attempt < 3) throw new Error('503')
-      }
-      const job = hf.job('trip', work, { retry: retry(3) })
-      await job.start(hf, undefined)
-      await hf.worker([job, book]).drain()
-      expect(bookings).toBe(2)
-    })
+  it('gives a retry a fresh answer from a job that it starts in hf.transaction', async () => {
+    const { hf } = await freshShop(kind)
+    let polls = 0
+    const status = hf.job('status', () => (++polls === 3 ? 'ready' : 'pending'))
+    async function poll() {
+      const handle = await hf.transaction((tx) => status.start(tx, undefined))
+      if ((await handle.result()) !== 'ready') throw new Error('not yet')
+    }
+    const job = hf.job('poll', poll, { retry: retry(3) })
+    const handle = await job.start(hf, undefined)
+    await hf.worker([job, status]).drain()
+    expect([await handle.state(), polls]).toEqual(['completed', 3])
   })
 })

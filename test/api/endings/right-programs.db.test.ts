@@ -1,10 +1,10 @@
 /**
  * Correct programs that resemble faulty ones. Each rule by which the engine rejects, delays or repeats work has at
  * least two, from error paths, shared helpers and slow services. If you add such a rule, add its programs first. See
- * docs/design/jobs.md and sagas.md.
+ * docs/design/jobs.md and sagas.md. The programs of the guards run with every library, in test/integrations/libraries/guards.
  */
 import { once } from 'node:events'
-import { defineSagaReplies, type JobContext, type SagaContext } from 'holdfast'
+import { defineSagaReplies, type JobContext, type OwnTransaction, type SagaContext } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
@@ -52,7 +52,7 @@ function openWorld(shop: Shop) {
         compensate: () => effect(`undo ${name}`),
       }),
     /** A helper that is shared with request handlers, and therefore uses `hf` instead of a `tx`. */
-    audit: (id: string) => orders.publish(hf, 'placed', { id, n: 1 }),
+    audit: (id: string) => orders.publish(hf, 'placed', { id, n: 1 }, { id }),
     job: (work: (context: JobContext) => unknown, options = {}) =>
       hf.job('program', (_: unknown, context) => work(context), { retry: retry(5), ...options }),
     saga: (code: (s: SagaContext) => Promise<unknown>, options = {}) => hf.saga('program', code, options),
@@ -188,7 +188,7 @@ const RULES: Record<string, Record<string, Program>> = {
     },
   },
 
-  'a retry does not repeat the starts and events of an earlier attempt': {
+  'a start or an event without tx needs an id in an attempt': {
     'starts an alert job in its catch block': {
       effects: ['mail 503', 'sync'],
       define: ({ hf, job, flaky, mail }) =>
@@ -196,7 +196,7 @@ const RULES: Record<string, Record<string, Program>> = {
           try {
             flaky('sync')
           } catch (error) {
-            await mail.start(hf, '503')
+            await hf.transaction((tx) => mail.start(tx, '503'))
             throw error
           }
         }),
@@ -211,16 +211,43 @@ const RULES: Record<string, Record<string, Program>> = {
     },
     'starts the next job in its last line': {
       effects: ['mail next'],
-      define: ({ hf, job, mail }) => job(async () => void (await mail.start(hf, 'next'))),
+      define: ({ hf, job, mail }) => job(async () => void (await mail.start(hf, 'next', { id: 'next' }))),
     },
     'awaits a pure computation in each attempt': {
       effects: ['42'],
-      define: ({ job, double, flaky }) => job(async () => flaky(String(await double.run(21)))),
+      define: ({ job, double, flaky }) =>
+        job(async () => flaky(String(await double.run(21, { id: 'double' })))),
+    },
+    'writes progress rows in each attempt': {
+      effects: ['sync', 'attempt 1', 'attempt 2'],
+      define: ({ hf, job, flaky }) =>
+        job(async ({ attempt }) => {
+          await hf.transaction((tx) => record(tx, `attempt ${attempt}`))
+          flaky('sync')
+        }),
+    },
+    'has a handler that starts the same job twice': {
+      effects: ['mail twice', 'mail twice'],
+      define({ job, orders, others, mail }) {
+        const twice = async (tx: OwnTransaction) => {
+          for (const _ of [1, 2]) await mail.start(tx, 'twice')
+        }
+        others.push(orders.consumer('twice', { cancelled: twice }))
+        return job(({ transaction }) =>
+          transaction('tell', async (tx) => void (await orders.publish(tx, 'cancelled', { id: 'a', n: 1 }))),
+        )
+      },
     },
     'calls startMany': {
       effects: ['mail a', 'mail b'],
       define: ({ hf, job, mail }) =>
-        job(async () => void (await mail.startMany(hf, [{ input: 'a' }, { input: 'b' }]))),
+        job(
+          async () =>
+            void (await mail.startMany(hf, [
+              { input: 'a', id: 'a' },
+              { input: 'b', id: 'b' },
+            ])),
+        ),
     },
     'charges in a step whose helper starts a job': {
       effects: ['charge', 'mail receipt'],
@@ -230,7 +257,7 @@ const RULES: Record<string, Record<string, Program>> = {
             'charge',
             async () => {
               effect('charge')
-              await mail.start(hf, 'receipt')
+              await mail.start(hf, 'receipt', { id: 'receipt' })
             },
             { compensate: () => effect('refund') },
           ),
@@ -239,7 +266,8 @@ const RULES: Record<string, Record<string, Program>> = {
     'starts an alert in onFailure': {
       state: 'failed',
       effects: ['mail failed'],
-      define: ({ hf, job, mail }) => job(() => refuse(), { onFailure: () => mail.start(hf, 'failed') }),
+      define: ({ hf, job, mail }) =>
+        job(() => refuse(), { onFailure: () => mail.start(hf, 'failed', { id: 'alert' }) }),
     },
     'publishes in a compensation': {
       state: 'failed',
@@ -296,7 +324,7 @@ const RULES: Record<string, Record<string, Program>> = {
           'program',
           async (n: unknown): Promise<void> => {
             effect(`page ${n}`)
-            if (n === 1) await page.start(hf, 2)
+            if (n === 1) await page.start(hf, 2, { id: 'page 2' })
           },
           { uniqueKey: String },
         )
@@ -308,7 +336,7 @@ const RULES: Record<string, Record<string, Program>> = {
       define({ hf, job, others, effect }) {
         const index = hf.job('index', (_: string) => effect('index'), { uniqueKey: () => 'a' })
         others.push(index)
-        return job(async () => void (await index.start(hf, 'a')), { uniqueKey: () => 'a' })
+        return job(async () => void (await index.start(hf, 'a', { id: 'index' })), { uniqueKey: () => 'a' })
       },
     },
   },
@@ -470,7 +498,10 @@ const RULES: Record<string, Record<string, Program>> = {
       effects: ['mail failed', 'sync'],
       meanwhile: ({ hf }, id) => createAdmin(hf).run({ action: 'work.retry', filter: { ids: [id] } }, ADA),
       define: ({ hf, job, flaky, mail }) =>
-        job(() => flaky('sync'), { retry: retry(1), onFailure: () => mail.start(hf, 'failed') }),
+        job(() => flaky('sync'), {
+          retry: retry(1),
+          onFailure: () => mail.start(hf, 'failed', { id: 'alert' }),
+        }),
     },
     'has an onFailure whose transaction has rolled back': {
       effects: ['sync'],

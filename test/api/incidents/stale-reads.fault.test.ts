@@ -97,7 +97,7 @@ it('prefers a signal that the standby lacks to a later timeout', async (test) =>
   const { hf, onPrimary, endOf } = await laggingShop(test)
   const elsewhere = onPrimary.saga('order', async () => {})
   const order = hf.saga('order', async (s) => {
-    await s.step('pack', () => elsewhere.get('o-1').signal('packed'))
+    await s.step('pack', () => elsewhere.get('o-1').signal('packed', undefined, { id: 'packed' }))
     await s.receive('packed', { timeoutMs: 1 })
   })
   await hf.worker([order]).start()

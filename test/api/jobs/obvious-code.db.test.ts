@@ -76,7 +76,7 @@ describe.each(storeKinds)('safeguards against common mistakes on %s', (kind) => 
     async (form) => {
       const { hf } = await freshShop(kind)
       const startNext = (on: typeof hf | OwnTransaction, page: number): Promise<unknown> =>
-        sync.start(on, page + 1)
+        sync.start(on, page + 1, { id: `page ${page + 1}` })
       const sync: JobDefinition<OwnTransaction, number, void> = hf.job(
         'sync',
         async (page: number, { transaction }) => {

@@ -83,11 +83,14 @@ describe.each(storeKinds)('publishMany on %s', (kind) => {
     expect(await handled()).toEqual([9])
   })
 
-  it('is not repeated by the retry of a job', async () => {
+  it('is not repeated by the retry of a job if its events have ids', async () => {
     const { hf, dishes, handled } = await open(kind)
     let attempts = 0
     const reprice = hf.job('reprice', async () => {
-      await dishes.publishMany(hf, [priced(1), priced(1)])
+      await dishes.publishMany(
+        hf,
+        ['a', 'b'].map((id) => ({ ...priced(1), id })),
+      )
       if (++attempts === 1) throw new Error('interrupted')
     })
     await reprice.start(hf, undefined)

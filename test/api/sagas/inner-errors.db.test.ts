@@ -16,7 +16,8 @@ const refusing = async () => Response.json({ error: { code: 'STEP_REFUSED', reas
 
 const INNER: Record<string, (hf: Hf) => Promise<unknown>> = {
   'a failed statement': (hf) => hf.transaction((tx) => tx.execute('select nonsense')),
-  'a rejected start': (hf) => hf.job('receipt', () => {}, { schema: v.string() }).start(hf, null as never),
+  'a rejected start': (hf) =>
+    hf.job('receipt', () => {}, { schema: v.string() }).start(hf, null as never, { id: 'receipt' }),
   'a missing saga': (hf) =>
     hf
       .job('other', () => {})

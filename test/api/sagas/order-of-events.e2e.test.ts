@@ -112,7 +112,9 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     const { hf, url } = await freshShop(kind)
     const code = (s: SagaContext) => s.race('wait', { paid, expired })
     const order = hf.saga('order', async (s) => {
-      await s.step('pay elsewhere', () => openShop(url).hf.saga('order', code).get(s.sagaId).signal('paid'))
+      await s.step('pay elsewhere', () =>
+        openShop(url).hf.saga('order', code).get(s.sagaId).signal('paid', undefined, { id: 'paid' }),
+      )
       return code(s)
     })
     await hf.worker([order], { pollIntervalMs: HOUR_MS, parkDelayMs: HOUR_MS }).start()

@@ -113,7 +113,11 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
       const first = await job.transaction('first', (tx) => write(tx, id, 'first'))
       job.report(first)
       await callOutside(id, 'mail', `${placed} ${job.idempotencyKey}`)
-      await notify.start(hf, { subject: id, step: 'job notice', placed })
+      await notify.start(
+        hf,
+        { subject: id, step: 'job notice', placed },
+        { id: `notice ${job.idempotencyKey}` },
+      )
       if (job.attempt === 1 && dice.chance(0.2)) throw new Error('try again')
       const second = async (tx: Tx) => {
         await write(tx, id, 'second', first)
