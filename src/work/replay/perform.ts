@@ -157,6 +157,8 @@ export async function perform(
   const { run } = branch
   if (!branch.isSameInput(call, spec.hash) || run.replay.changed !== undefined) return never()
   run.replay.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'compensate' })
+  const check = run.sagaCalls.beforeEffect?.(call)
+  if (check !== undefined) await check
   const { row = await recordBegin(branch, call, spec) } = call
   const settled = row.stage === STAGE.begun ? await attemptUntilSettled(branch, call, row, spec) : row
   if (settled.outcome === 'done') return decodeResult(settled.result)
