@@ -6,6 +6,17 @@ import { changelogSteps } from './changelog.ts'
 
 /** The key is the step's heading in the changelog. Its function must make the change that the step's `diff` shows. */
 export const EDITS: Readonly<Record<string, (text: string) => string>> = {
+  'Give an `id` to the starts, events and signals of jobs and steps': (text) =>
+    text.replaceAll(
+      '(order) => mail.start(hf, order)',
+      `(order, { idempotencyKey }) => mail.start(hf, order, { id: \`mail-\${idempotencyKey}\` })`,
+    ),
+  'Call functions that write through `tx`': (text) =>
+    text.replaceAll("(tx) => db.query('select credit(", "(tx) => tx.query('select credit("),
+  "Move the writes of a saga's code into steps": (text) =>
+    text.replaceAll(/await (db\.insert\(logLines\).*)/g, 'await outside(() => $1)'),
+  "Let no compensation use a random value from the saga's code": (text) =>
+    text.replaceAll('const paymentId = randomUUID()', 'const paymentId = s.id()'),
   'Upgrade Prisma 6': (text) =>
     text.replaceAll(/("(?:@prisma\/[\w-]+|prisma)": ")[~^]?6\.[^"]*/g, '$1^7.10.1'),
   'Upgrade MikroORM 6': (text) =>
