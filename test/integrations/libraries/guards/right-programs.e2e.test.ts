@@ -402,8 +402,9 @@ describe.each(setups.filter(({ name }) => name !== 'custom'))('$version $name on
         for (const text of ['begin', 'insert into item (id) values (1)', 'update item set id = 2', 'commit'])
           void client.query(text)
         client.release()
-        await db.raw(db.root, 'select 1')
+        await sleep(100)
       })
+      await until(async () => (await on.ids()).length > 0)
       expect([await on.ids(), on.errors]).toEqual([[2], []])
     })
   }
