@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
@@ -23,6 +24,14 @@ export const RESERVE_MAX = 2 ** 32
 
 /** A shared counter skips this many numbers if it may have lost reservations. That is 16,384 blocks of the default size. */
 export const LOST_NUMBERS_MAX = 2 ** 26
+
+/**
+ * Returns the first number of a new counter that cannot go by a clock. It is above the numbers of counters that began at 0,
+ * and below the position that the clock had in 2027 (store-counter.ts), so that a counter in a database can continue it.
+ */
+export function randomStart(): bigint {
+  return BigInt(randomInt(2 ** 32, 10 ** 12))
+}
 
 /** @throws ID_EXHAUSTED if the block of `count` numbers that starts at `first` exceeds 2^48 - 1 */
 export function checkFits(first: number | bigint, count: number): void {

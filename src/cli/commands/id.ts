@@ -19,17 +19,17 @@ const KEYS: Readonly<Record<string, OptionSpec>> = {
   multiplier: {
     type: 'string',
     value: 'N',
-    summary: 'odd multiplier of the multiplicative permutation, decimal or 0x…; default: a public value',
+    summary: 'odd multiplier of the multiplicative permutation, decimal or 0x…',
   },
   offset: {
     type: 'string',
     value: 'N',
-    summary: 'offset of the multiplicative permutation; default: a public value',
+    summary: 'offset of the multiplicative permutation',
   },
   key: {
     type: 'string',
     value: 'N',
-    summary: 'key of the feistel or stored permutation; default: a public value',
+    summary: 'key of the feistel or stored permutation',
   },
   rounds: { type: 'string', value: 'N', summary: 'rounds of the feistel permutation; default 6' },
 }
@@ -51,11 +51,15 @@ const nextCommand: Command = {
     prefix: { type: 'string', value: 'PREFIX', summary: 'text before each id: ORD produces ORD_…' },
     'check-digit': { type: 'boolean', summary: 'add a check digit (base62 and crockford32)' },
     ...KEYS,
+    'public-keys': { type: 'boolean', summary: 'use the public keys, with which anyone can decode the ids' },
   },
   examples: [
-    { line: 'holdfast id next --state ids.state --instance 7', does: 'generate one decimal id' },
     {
-      line: 'holdfast id next --state ids.state --count 3 --text base62 --prefix ORD',
+      line: 'holdfast id next --state ids.state --instance 7 --permutation feistel --key 0x8f3a1c5e77d2b941',
+      does: 'generate one decimal id with your own key',
+    },
+    {
+      line: 'holdfast id next --state ids.state --public-keys --count 3 --text base62 --prefix ORD',
       does: 'generate three ids that begin with ORD_',
     },
   ],
@@ -69,9 +73,12 @@ const nextCommand: Command = {
     const codec = { decimal, base62, crockford32 }[textForm(invocation) ?? 'decimal']
     const checkDigit = hasFlag(invocation, 'check-digit')
     if (checkDigit && codec === decimal) throw usageError('--check-digit needs --text base62 or crockford32')
+    const instance = wholeNumber(invocation, 'instance', { min: 0, max: 65_535 }) ?? 0
+    const permutation = permutationOf(invocation)
+    checkChoiceOfKeys(invocation)
     const ids = createIdGenerator(fileCounter(state), {
-      instance: wholeNumber(invocation, 'instance', { min: 0, max: 65_535 }) ?? 0,
-      permutation: permutationOf(invocation),
+      instance,
+      permutation,
       blockSize: count,
       prefetch: false,
     })
@@ -94,7 +101,7 @@ const decodeCommand: Command = {
   summary: 'show the instance and the sequence number in an id',
   description: [
     'ID is in decimal, base62 or Crockford base 32. It may have a prefix (ORD_…) and a check digit.',
-    'Pass the keys that generated the id. Wrong keys cannot be detected and produce a wrong result.',
+    'Pass the keys that generated the id, unless they are the public ones. Wrong keys cannot be detected and produce a wrong result.',
     'Sequence numbers have gaps, so they do not show how many ids were issued.',
   ].join('\n'),
   positionals: ['ID'],
@@ -179,6 +186,17 @@ function lines(data: object): string[] {
   const entries = Object.entries(data).filter(([, value]) => value !== null)
   const width = Math.max(...entries.map(([name]) => name.length))
   return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
+}
+
+/** Ids with the public keys reveal their sequence numbers, and cannot be taken back. */
+function checkChoiceOfKeys(invocation: Invocation): void {
+  const hasKeys = (textValue(invocation, 'key') ?? textValue(invocation, 'multiplier')) !== undefined
+  if (hasKeys !== hasFlag(invocation, 'public-keys')) return
+  throw usageError(
+    hasKeys
+      ? '--public-keys cannot be combined with your own keys'
+      : 'pass --permutation feistel --key KEY, or --public-keys if this file has issued ids without a key',
+  )
 }
 
 /** Builds the permutation from the options. Falls back to the public keys. */
