@@ -13,6 +13,7 @@ import {
   type Conflict,
   type ConflictFilter,
   listConflicts,
+  purgeConflicts,
   showConflict,
 } from '../replication/replica/conflicts.ts'
 import type { PullReport } from '../replication/replica/exchange.ts'
@@ -56,7 +57,7 @@ import { type ChangesTopic, defineChangeTopics } from './replica-changes.ts'
 
 /** The background work of a replica. You can call its methods only if a worker in this process runs it. */
 export interface ReplicationDefinition extends WorkDefinition {
-  /** Exchanges records with the peer now, in both directions. @throws REPLICA_PEER_UNAVAILABLE */
+  /** Exchanges records with the peer now, in both directions. @throws REPLICA_PEER_UNAVAILABLE, REPLICA_TOO_OLD */
   pull(peer: ReplicaId): Promise<PullReport>
   stats(): ReplicationStats
 }
@@ -78,9 +79,9 @@ export interface RecordReplica<Tx, C extends Collections> {
   /**
    * Writes a record and publishes the change, both in `tx`. If you have no other writes, pass `hf`. With the `context` of an
    * earlier read, the value replaces only the versions of that read. Only `last-writer-wins` can replace a record
-   * without one. Stored fields that the schema does not declare are kept.
+   * without one. Stored fields that the schema does not declare are kept if you pass a context, and otherwise need `onUnknownFields`.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written;
-   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change, or if an undeclared field cannot be kept
+   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change, or if it is unclear what to do with an undeclared field
    */
   put<Name extends PlainName<C>>(
     tx: Tx | AnyHoldfast,
@@ -124,7 +125,8 @@ export interface RecordReplica<Tx, C extends Collections> {
     options?: UpdateOptions,
   ): Promise<Change>
   /**
-   * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
+   * Deletes the versions that the writer has seen. Returns undefined if this member has no such record. Under
+   * `last-writer-wins`, the deletion is stored even then, so that it wins against earlier writes that have not arrived yet.
    * @throws CONFIG_INVALID if the collection has a `Mergeable`; REPLICA_STALE_CONTEXT as for `put`
    */
   delete(
@@ -206,6 +208,15 @@ export interface RecordReplica<Tx, C extends Collections> {
   status(): Promise<ReplicaStatus>
   conflicts(filter?: ConflictFilter): Promise<Conflict[]>
   conflict(id: string): Promise<Conflict | undefined>
+  /**
+   * Removes a record's conflicts, and with them its former values, from this member's log, and returns their number.
+   * Each member has its own log, so call it at all of them.
+   * @example
+   * ```ts
+   * await replica.purgeConflicts(hf, 'cart', 'ada')
+   * ```
+   */
+  purgeConflicts(tx: Tx | AnyHoldfast, collection: CollectionName<C>, key: string): Promise<number>
   /** Declares the work of sending and receiving changes, and of calling peers, for `hf.worker`. Every member runs it. */
   replication(options?: ReplicationOptions): ReplicationDefinition
 }
@@ -366,6 +377,11 @@ export function createReplica<Tx, const C extends Collections>(
       return checked(listConflicts(store, filter))
     },
     conflict: (conflictId) => checked(showConflict(store, conflictId)),
+    purgeConflicts: (tx, collection, key) =>
+      writeIn('replica.purgeConflicts', tx, { collection, key }, async (open) => {
+        await local.checkStore(open)
+        return purgeConflicts(open, { collection, key })
+      }),
 
     replication(given = {}) {
       const replication = resolveReplicationOptions(given, settings)

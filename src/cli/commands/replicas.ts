@@ -1,13 +1,17 @@
+import { audited } from '../../admin/actions/audit.ts'
+import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import {
   type Conflict,
   type ConflictDecision,
   type ConflictSide,
   listConflicts,
+  purgeConflicts,
   showConflict,
 } from '../../replication/replica/conflicts.ts'
 import { type ReplicaStatus, readReplicaStatus } from '../../replication/replica/status.ts'
-import { CliError } from '../cli-error.ts'
+import { actorOf } from '../actor.ts'
+import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
@@ -97,7 +101,40 @@ const showCommand: Command = {
     }),
 }
 
-export const replicaCommands: readonly Command[] = [replicaStatusCommand, listCommand, showCommand]
+const purgeCommand: Command = {
+  name: 'replicas conflicts purge',
+  summary: 'delete the logged conflicts of one record, with their values',
+  description: 'Each member has its own log, so run this at all of them. The record itself does not change.',
+  options: {
+    ...STORE_OPTIONS,
+    collection: { type: 'string', value: 'NAME', summary: "the record's collection" },
+    key: { type: 'string', value: 'KEY', summary: "the record's key" },
+  },
+  examples: [
+    {
+      line: 'holdfast replicas conflicts purge --collection cart --key ada',
+      does: "delete the former values of Ada's cart",
+    },
+  ],
+  run(invocation) {
+    const collection = textValue(invocation, 'collection')
+    const key = textValue(invocation, 'key')
+    if (collection === undefined || key === undefined) throw usageError('pass both --collection and --key')
+    return withStore(invocation, async ({ store }) => {
+      const filter = { collection, key }
+      const entry = { actor: actorOf(invocation), action: 'conflicts.purge', filter, item: key }
+      const count = await audited(store, entry, () => purgeConflicts(store, filter))
+      return { exitCode: EXIT.ok, text: [`purged ${plural(count, 'conflict')}`], data: { count } }
+    })
+  },
+}
+
+export const replicaCommands: readonly Command[] = [
+  replicaStatusCommand,
+  listCommand,
+  showCommand,
+  purgeCommand,
+]
 
 function printReplicaStatus(status: ReplicaStatus): string[] {
   const { replica, staleMs, peers, records, tombstones, conflicts, outbox } = status

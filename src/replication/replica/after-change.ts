@@ -1,4 +1,5 @@
 import type { Transaction } from '../../store/store.ts'
+import { withLiveDot } from '../crdt/live-dots.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { recordExists } from './policy.ts'
 import { type RecordChange, setEarly } from './record-rows.ts'
@@ -16,8 +17,10 @@ export interface ChangeSettings {
 export interface SettledChange extends RecordChange {
   /** The new state with all concurrent versions, including those that `settle` has removed from `after`. */
   readonly concurrent: RecordState
-  /** The versions of an old backup that were deleted again (see old-backup.ts). */
+  /** The versions of an outdated peer that were deleted again (see pruned-deletions.ts). */
   readonly discarded?: RecordState | undefined
+  /** The stored versions that a merge has replaced with writes that had not seen them (see lost-writes.ts). */
+  readonly unseen?: RecordState['alive']
 }
 
 /**
@@ -29,7 +32,8 @@ export async function afterChange(
   tx: Transaction,
   change: SettledChange,
 ): Promise<void> {
-  const { record, concurrent, after } = change
+  const { record, before, after, unseen = [] } = change
+  const concurrent = { ...change.concurrent, alive: unseen.reduce(withLiveDot, change.concurrent.alive) }
   const collection = options.collections.get(record.collection)
   if (collection === undefined) return setEarly(tx, record, true)
   if (collection.logConflicts && change.discarded !== undefined)
@@ -38,7 +42,7 @@ export async function afterChange(
       { ...(await describeConflict(record, change.discarded, collection)), decision: { kind: 'deleted' } },
       collection.conflictRetentionMs,
     )
-  if (collection.logConflicts && isNewConflict(change))
+  if (collection.logConflicts && isNewConflict(before, concurrent))
     await logConflict(
       tx,
       await describeConflict(record, concurrent, collection),
@@ -47,7 +51,7 @@ export async function afterChange(
   if (collection.changes) await publishChange(tx, record, !recordExists(after, collection.merge))
 }
 
-function isNewConflict({ before, concurrent }: SettledChange): boolean {
+function isNewConflict(before: RecordState | undefined, concurrent: RecordState): boolean {
   if (concurrent.alive.length < 2 || isTombstone(concurrent)) return false
   const dots = (state: RecordState): string =>
     JSON.stringify(state.alive.map((dot) => [dot.replica, dot.count]))

@@ -145,6 +145,12 @@ export async function showConflict(store: Store, id: string): Promise<Conflict |
   return row && fromRow(row)
 }
 
+/** Deletes the logged conflicts of one record, and returns their number. */
+export function purgeConflicts(on: Store | Transaction, record: RecordId): Promise<number> {
+  const { table } = 'store' in on ? on.store : on
+  return on.execute(sql`delete from ${table('replica_conflict')} where ${matchingConflicts(record)}`)
+}
+
 export async function countConflicts(store: Store): Promise<number> {
   const [row] = await store.read<{ count: unknown }>(
     sql`select count(*) as count from ${store.table('replica_conflict')}`,

@@ -28,6 +28,7 @@
  * @see Meyer, "Range-based set reconciliation" (2023)
  */
 
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { linkSignals } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import type { Store } from '../../store/store.ts'
@@ -49,7 +50,7 @@ import {
   unpack,
 } from './peer-link.ts'
 import { readProgress, recordExchange } from './progress.ts'
-import { digestOf } from './record-state.ts'
+import { digestOf, type RecordId } from './record-state.ts'
 import {
   type Bucket,
   type BucketSum,
@@ -99,8 +100,9 @@ const REQUEST_DIGESTS_MAX = 4_096
 const PUSH_BYTES = 28_000
 const QUICK_PAGE_MS = 2_000
 const FOLDED_LATER_MAX = 1_000
+const UNCLEAR_LISTED_MAX = 1_000
 
-/** @throws REPLICA_PEER_UNAVAILABLE, or an error of the local store */
+/** @throws REPLICA_PEER_UNAVAILABLE, REPLICA_TOO_OLD, or an error of the local store */
 export function exchange(settings: ExchangeSettings): Promise<PullReport> {
   return new Exchange(settings).run()
 }
@@ -112,8 +114,8 @@ class Exchange {
   #sent = 0
   #notPulled = 0
   #notPushed = 0
-  /** The side that has sent records from an old backup. It lacks their deletions, so it must not count as up to date. */
-  #restored: 'here' | 'peer' | undefined
+  /** The sides that lack pruned deletions, and so must not count as up to date, each with its refused records. */
+  readonly #outdated = new Map<ReplicaId, RecordId[]>()
 
   constructor(settings: ExchangeSettings) {
     this.#settings = settings
@@ -137,8 +139,8 @@ class Exchange {
       )
       await this.#push([...onlyHere, ...behind], answer.atMs)
     }
-    const hasPulled = this.#notPulled === 0 && this.#restored !== 'here'
-    const hasPushed = this.#notPushed === 0 && this.#restored !== 'peer'
+    const hasPulled = this.#notPulled === 0 && !this.#outdated.has(options.id)
+    const hasPushed = this.#notPushed === 0 && !this.#outdated.has(peer)
     await this.#ask({ ask: 'done', atMs: answer.atMs, hasPulled, hasPushed, progress })
     await recordExchange(store, options, {
       peer,
@@ -150,6 +152,8 @@ class Exchange {
     // After a large exchange, read the total to bring the stored checksums up to date. Otherwise the next
     // exchange would have to wait for that.
     if (this.#merged > FOLDED_LATER_MAX) await readTotal(store)
+    for (const [replica, records] of this.#outdated)
+      if (records.length > 0) throw new HoldfastError('REPLICA_TOO_OLD', { replica, records })
     return {
       peer,
       differing: comparison.differing.length,
@@ -212,7 +216,7 @@ class Exchange {
 
   /** Merges the peer's records of these buckets. Returns the buckets in which the peer still lacks records. */
   async #pull(wanted: readonly Bucket[]): Promise<KnownBucket[]> {
-    const { store, timeoutMs } = this.#settings
+    const { store, peer, timeoutMs } = this.#settings
     const digests = await readDigests(store, wanted)
     // Limit the digests per bucket, because a bucket may have grown since it was counted. Omitting some is
     // harmless: both sides then merely send a few records that the other already has.
@@ -233,12 +237,12 @@ class Exchange {
         : Math.max(this.#pageBytes / 2, PAGE_BYTES_MIN)
       if (page.answered === 0 && (page.after ?? -1) <= (position ?? -1))
         throw malformedPeerMessage('a page must end after the previous page')
-      const { accepted, merged, refused, hasOldBackup } = await receivePage(this.#settings, {
+      const { accepted, merged, refused, unclear, isOutdated } = await receivePage(this.#settings, {
         ...this.#settings,
         states: page.states,
       })
       this.#merged += merged
-      if (hasOldBackup) this.#restored = 'peer'
+      if (isOutdated) this.#noteOutdated(peer, unclear)
       this.#notPulled += refused + this.#warnOfOversized(page)
       for (const digest of unpack('digests', page.lacking)) atPeer.delete(digest)
       if (hasRecords) for (const { record, state } of accepted) atPeer.add(digestOf(record, state).digest)
@@ -255,18 +259,27 @@ class Exchange {
   }
 
   async #push(wanted: readonly KnownBucket[], atMs: number): Promise<void> {
-    const { store, peer } = this.#settings
+    const { store, options, peer } = this.#settings
     let buckets = wanted
     let position: number | undefined
     while (buckets.length > 0) {
       const page = await readPage(store, peer, { buckets, after: position, maxBytes: PUSH_BYTES })
-      const { refused, hasOldBackup } = await this.#ask({ ask: 'push', states: page.states, atMs })
-      if (hasOldBackup) this.#restored = 'here'
+      const {
+        refused,
+        hasOldBackup,
+        unclear = [],
+      } = await this.#ask({ ask: 'push', states: page.states, atMs })
+      if (hasOldBackup) this.#noteOutdated(options.id, unclear)
       this.#sent += page.states.length
       this.#notPushed += refused + this.#warnOfOversized(page)
       buckets = buckets.slice(page.answered)
       position = page.after
     }
+  }
+
+  #noteOutdated(replica: ReplicaId, unclear: readonly RecordId[]): void {
+    const records = this.#outdated.getOrInsertComputed(replica, () => [])
+    records.push(...unclear.slice(0, UNCLEAR_LISTED_MAX - records.length))
   }
 
   #warnOfOversized({ oversized }: { readonly oversized: number }): number {

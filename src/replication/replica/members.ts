@@ -148,7 +148,7 @@ export async function readFloors(on: Store | Transaction): Promise<VersionVector
 
 /**
  * Remembers the highest write counts of pruned records, so that these counts are never reused. Call this in
- * the transaction that deletes the records.
+ * the transaction that deletes the records, or when this store has all records of a peer that has pruned them.
  */
 export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promise<void> {
   const table = tx.store.table('replica_member')
@@ -282,7 +282,7 @@ export async function readStoreNow(store: Store): Promise<number> {
 export async function readWriteState(
   tx: Transaction,
   replica: ReplicaId,
-): Promise<{ countFloor: number; usesBroker: boolean }> {
+): Promise<{ countFloor: number; pruned: number; usesBroker: boolean }> {
   const { store } = tx
   const [row] = await tx.query<{ now_ms: unknown; pruned: unknown; uses_broker: unknown }>(sql`
     select
@@ -293,6 +293,21 @@ export async function readWriteState(
     where replica = ${replica}`)
   return {
     countFloor: Math.max(Number(row?.now_ms) * 1_000, Number(row?.pruned)),
+    pruned: Number(row?.pruned),
     usesBroker: usesBroker(row?.uses_broker),
   }
+}
+
+/** Returns one of the times of `PeerTimes` for each peer, unless it is unknown or in the future. */
+export async function readPeerTimes(
+  on: Store | Transaction,
+  column: (typeof INSTANTS)[number],
+): Promise<Map<ReplicaId, number>> {
+  const { table, dialect } = 'store' in on ? on.store : on
+  const statement = sql`
+    select replica, ${sql.ident(column)} as at_ms
+    from ${table('replica_member')}
+    where ${sql.ident(column)} <= ${dialect.nowMs}`
+  const rows = await ('store' in on ? on.query(statement) : on.read(statement))
+  return new Map(rows.map((row) => [String(row.replica), Number(row.at_ms)]))
 }

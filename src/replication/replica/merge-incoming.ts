@@ -3,6 +3,8 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
 import { decodeHlcTimestamp, emptyVector, includesDot, type VersionVector } from '../crdt/index.ts'
 import { afterChange, type ChangeSettings, type SettledChange } from './after-change.ts'
+import { findUnseen } from './late-arrivals/lost-writes.ts'
+import { mayBeDeleted } from './late-arrivals/pruned-deletions.ts'
 import { readFloors, storedMaxAgeMs } from './members.ts'
 import { settle } from './policy.ts'
 import { PRUNE_MARGIN_MS } from './prune.ts'
@@ -14,7 +16,7 @@ import {
   readRows,
   saveRecords,
 } from './record-rows.ts'
-import { mergeRecords, type RecordId, type RecordState } from './record-state.ts'
+import { mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { readValue } from './values.ts'
 import { floorOf, memberOf } from './writer-name.ts'
@@ -29,15 +31,15 @@ export interface IncomingState {
   readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number | undefined }
   /** True for a deletion that this store has received in an earlier pull. */
   readonly isPulledDeletion?: boolean
-  /** The versions that this store has had before the sender was restored. See old-backup.ts. */
-  readonly fromOldBackup?: RecordState['alive'] | undefined
+  /** The versions whose deletion the sender has missed or forgotten. See pruned-deletions.ts. */
+  readonly deleted?: RecordState['alive'] | undefined
 }
 
 export type Merged =
   | { readonly kind: 'merged' }
   /** The incoming state did not change this store. */
   | { readonly kind: 'known' }
-  /** The message is too old to create a record. A pull fetches the current state. */
+  /** The message is so old that it could bring a deleted version back. A pull fetches the current state. */
   | { readonly kind: 'too-old' }
 
 export interface MergeSettings extends ChangeSettings {
@@ -58,7 +60,10 @@ export async function mergeIncoming(
   let isOld = false
   let change: MergedChange | undefined
   await changeRecord(tx, incoming.record, async (ours) => {
-    isOld = ours === undefined && (await isTooOld(tx, incoming.sent))
+    const { sent, state } = incoming
+    isOld =
+      (ours === undefined && (await isTooOld(tx, sent))) ||
+      (sent !== undefined && (await mayBeDeleted(tx, ours ?? recordState.empty, state)))
     change = isOld ? undefined : planMerge(settings, incoming, ours)
     return change?.after
   })
@@ -115,16 +120,17 @@ function planMerge(
 ): MergedChange | undefined {
   const { record } = incoming
   const { context, alive } = incoming.state
-  const deleted =
-    incoming.fromOldBackup?.filter((dot) => !includesDot(before?.context ?? emptyVector, dot)) ?? []
+  const deleted = incoming.deleted?.filter((dot) => !includesDot(before?.context ?? emptyVector, dot)) ?? []
   const state = { context, alive: alive.filter((dot) => !deleted.includes(dot)) }
   const concurrent = before === undefined ? state : mergeRecords(before, state)
   if (concurrent === before) return undefined
+  const merge = options.collections.get(record.collection)?.merge
   return {
     record,
     before,
     concurrent,
-    after: settle(concurrent, options.collections.get(record.collection)?.merge),
+    after: settle(concurrent, merge),
+    unseen: merge === 'last-writer-wins' && before !== undefined ? findUnseen(before, concurrent) : [],
     discarded: deleted.length === 0 ? undefined : { context, alive: deleted },
     incoming,
   }

@@ -4,7 +4,13 @@ import { encodeJson } from '../../core/validation/json.ts'
 import { ENVELOPE_NESTING_MAX } from '../../core/validation/nesting.ts'
 import { withExponents } from '../../messaging/bigint-json.ts'
 import { EncodedPayload } from '../../messaging/outbox/message.ts'
-import { decodeHlcTimestamp, encodeHlcTimestamp, type HlcTimestamp, type ReplicaId } from '../crdt/index.ts'
+import {
+  decodeHlcTimestamp,
+  decodeVector,
+  encodeHlcTimestamp,
+  type HlcTimestamp,
+  type ReplicaId,
+} from '../crdt/index.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 /** A message between members, sent on the topic of their replica set. A `pulse` is a heartbeat. */
@@ -91,6 +97,7 @@ export function decodeState(json: unknown): RecordState {
   for (const [i, { value }] of state.alive.entries()) {
     const version = Object(value) as Record<string, unknown>
     decodeHlcTimestamp(version.at)
+    if (version.seen !== undefined) decodeVector(version.seen)
     if (version.deleted !== true && !('value' in version))
       throw malformed(`$.state.alive[${i}]`, 'must have a value, or be deleted')
   }

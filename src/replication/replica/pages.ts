@@ -9,11 +9,12 @@ import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { AGE_MARGIN_MS, recognizeOldBackup } from './late-arrivals/old-backup.ts'
+import { findDeleted, readPrunedPast, TRUSTED_MS } from './late-arrivals/pruned-deletions.ts'
 import { checkStamps, type IncomingState, type MergeSettings, mergePage } from './merge-incoming.ts'
 import { decodeState } from './message.ts'
 import { PAGE_BYTES_MAX, PAGE_BYTES_MIN, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
-import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
+import { type KeyedRow, loadRecords, parseRow, rowBytes } from './record-rows.ts'
+import { type RecordId, recordState } from './record-state.ts'
 import { type Bucket, listByBucket } from './sums/buckets.ts'
 import { commaList } from './sums/comma-list.ts'
 
@@ -59,28 +60,36 @@ export async function readRecent(store: Store, peer: ReplicaId): Promise<SentSta
   return readStates(store, peer, keyHashes)
 }
 
+interface ReceivedPage {
+  readonly accepted: readonly IncomingState[]
+  readonly merged: number
+  readonly refused: number
+  /** The refused records that may have been deleted (see pruned-deletions.ts). */
+  readonly unclear: readonly RecordId[]
+  /** True if the page shows that the sender lacks pruned deletions, or may lack them. */
+  readonly isOutdated: boolean
+}
+
 /**
- * Merges the records of a page. A malformed record, or one with a stamp from the future, is logged and rejected.
+ * Merges the records of a page. A malformed record, one with a stamp from the future, and one that may have been
+ * deleted are logged and rejected.
  */
 export async function receivePage(
   settings: MergeSettings & { readonly store: Store },
   { peer, states, signal }: { peer: ReplicaId; states: readonly SentState[]; signal?: AbortSignal },
-): Promise<{ accepted: readonly IncomingState[]; merged: number; refused: number; hasOldBackup: boolean }> {
+): Promise<ReceivedPage> {
   const { store, options } = settings
-  const accepted: IncomingState[] = []
+  const decoded: IncomingState[] = []
   const refusals: { collection: string; key: string; error: unknown }[] = []
-  const wasHere = await recognizeOldBackup(store, { id: options.id, peer }, states)
   for (const [collection, key, json, wasPulled] of states) {
     try {
-      const state = decodeState(json)
       const incoming = {
         record: { collection, key },
-        state,
+        state: decodeState(json),
         isPulledDeletion: wasPulled === 1,
-        fromOldBackup: wasHere && state.alive.filter((dot) => 'value' in dot.value && wasHere(dot)),
       }
       checkStamps(options, incoming, store.clock.now())
-      accepted.push(incoming)
+      decoded.push(incoming)
     } catch (error) {
       if (!isHoldfastError(error)) throw error
       refusals.push({ collection, key, error })
@@ -88,12 +97,38 @@ export async function receivePage(
   }
   if (refusals.length > 0)
     options.log.warn('could not merge a record of a peer', { peer, records: refusals.length, ...refusals[0] })
+  const isTrusted = states[0]?.[4] === undefined
+  const { accepted, unclear } = isTrusted
+    ? { accepted: decoded, unclear: [] }
+    : await judge(settings, decoded)
   return {
     accepted,
     merged: await mergePage(settings, store, accepted, signal),
-    refused: refusals.length,
-    hasOldBackup: accepted.some((one) => one.fromOldBackup?.length),
+    refused: refusals.length + unclear.length,
+    unclear,
+    isOutdated: unclear.length > 0 || accepted.some(({ deleted }) => deleted?.length),
   }
+}
+
+/** Compares the records of a peer that has not caught up recently with what this store has pruned. */
+async function judge(
+  { store, options }: MergeSettings & { readonly store: Store },
+  page: readonly IncomingState[],
+): Promise<{ accepted: readonly IncomingState[]; unclear: RecordId[] }> {
+  const past = await readPrunedPast(store, options.id)
+  if (past === undefined) return { accepted: page, unclear: [] }
+  const stored = await loadRecords(
+    store,
+    page.map(({ record }) => record),
+  )
+  const [accepted, unclear]: [IncomingState[], RecordId[]] = [[], []]
+  for (const [i, incoming] of page.entries()) {
+    const merge = options.collections.get(incoming.record.collection)?.merge
+    const deleted = findDeleted(past, { ours: stored[i] ?? recordState.empty, theirs: incoming.state, merge })
+    if (deleted === 'unclear') unclear.push(incoming.record)
+    else accepted.push({ ...incoming, deleted })
+  }
+  return { accepted, unclear }
 }
 
 /** Chooses the records of one page by their sizes, before any value is loaded. */
@@ -163,7 +198,7 @@ async function readStates(store: Store, peer: ReplicaId, keyHashes: readonly num
   )
   return rows.map((row): SentState => {
     const fields = [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)] as const
-    const pulledAgoMs = Number(row.pulled_ms)
-    return pulledAgoMs > AGE_MARGIN_MS ? [...fields, pulledAgoMs] : [...fields]
+    const pulledAgoMs = Number(row.pulled_ms ?? Number.MAX_SAFE_INTEGER)
+    return pulledAgoMs > TRUSTED_MS ? [...fields, pulledAgoMs] : [...fields]
   })
 }

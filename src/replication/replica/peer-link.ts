@@ -36,7 +36,7 @@ const bucket = v.pipe(v.string(), v.regex(/^[0-9a-f]{2,}$/), v.maxLength(KEY_HAS
 const record = [storedName(100), storedName(), v.unknown()] as const
 /**
  * The fourth field is 1 for a deletion that the receiver has received before. The fifth is the age of the sender's
- * `pulled_at_ms` for the receiver, if that is old (see old-backup.ts).
+ * `pulled_at_ms` for the receiver, if that is old (see pruned-deletions.ts), or 2^53 - 1 if it has none.
  */
 export type SentState = [
   collection: string,
@@ -53,6 +53,8 @@ const progress = v.object({
   members: v.string(),
   /** Each other member, with the ages of its `pulled_at_ms` and `has_all_at_ms`. */
   ages: v.array(v.tuple([storedName(60), v.nullable(whole), v.nullable(whole)])),
+  /** Each member's highest count in any pruned record. Release 0.2.0 does not send this. */
+  floors: v.optional(v.array(v.tuple([storedName(), whole]))),
 })
 export type Progress = v.InferOutput<typeof progress>
 
@@ -106,8 +108,10 @@ const ANSWERS = {
   }),
   push: v.object({
     refused: whole,
-    /** True if the page had records from an old backup, whose deletions the sender has yet to pull. */
+    /** True if the sender lacks pruned deletions, or may lack them, and so must not count as up to date. */
     hasOldBackup: v.optional(v.boolean()),
+    /** The refused records that may have been deleted. */
+    unclear: v.optional(v.array(v.object({ collection: storedName(100), key: storedName() }))),
   }),
   done: v.object({}),
   merge: v.object({ isStored: v.boolean() }),

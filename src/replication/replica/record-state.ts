@@ -29,9 +29,15 @@ import {
 import { mergeDots, withLiveDot } from '../crdt/live-dots.ts'
 import { withDot } from '../crdt/version-vector.ts'
 
-/** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
-type StoredVersion =
-  { readonly at: string; readonly value: unknown } | { readonly at: string; readonly deleted: true }
+/** A value in its JSON form, or a deletion. */
+type StoredVersion = ({ readonly value: unknown } | { readonly deleted: true }) & {
+  /** An encoded stamp. */
+  readonly at: string
+  /** Under `last-writer-wins`, the writer names that this version has seen (see late-arrivals/lost-writes.ts). */
+  readonly seen?: SeenWriters
+}
+
+type SeenWriters = readonly (readonly [name: ReplicaId, count: number])[]
 
 /** The current versions of a record, with its version vector. */
 export type RecordState = MultiValue<StoredVersion>
@@ -58,6 +64,8 @@ interface RecordWrite {
   readonly countFloor: number
   /** How far a stamp may be ahead of `nowMs` before other members reject it. Default: no limit. */
   readonly maxDriftMs?: number
+  /** Returns `seen` for the new version, which has this count. Default: the version has no such list. */
+  readonly listSeen?: ((count: number) => SeenWriters) | undefined
 }
 
 /**
@@ -76,6 +84,7 @@ export function writeRecord(state: RecordState, write: RecordWrite): RecordState
     past = state.context,
     own,
     maxDriftMs = Infinity,
+    listSeen,
   } = write
   const isReplaced = (dot: Dot) => hasSeen({ past, own }, dot)
   const earlier = state.alive.flatMap((dot) => {
@@ -83,9 +92,13 @@ export function writeRecord(state: RecordState, write: RecordWrite): RecordState
     return isReplaced(dot) && stamp.wallMs > nowMs + maxDriftMs ? [] : [stamp]
   })
   const at = encodeHlcTimestamp(nextStamp({ ...lastStamp(earlier, replica), replica }, nowMs))
-  const version: StoredVersion = value === undefined ? { at, deleted: true } : { at, value: value.json }
   const seen = mergeVectors(state.context, past)
   const dot = nextDot(withDot(seen, { replica: writer, count: countFloor }), writer)
+  const version: StoredVersion = {
+    at,
+    ...(value === undefined ? { deleted: true } : { value: value.json }),
+    ...(listSeen && { seen: listSeen(dot.count) }),
+  }
   const kept = state.alive.filter((one) => !isReplaced(one))
   return { context: withDot(seen, dot), alive: withLiveDot(kept, { ...dot, value: version }) }
 }

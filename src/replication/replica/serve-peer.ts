@@ -1,3 +1,4 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { readStoreNow, recordPeerTimes } from './members.ts'
@@ -49,8 +50,13 @@ async function answer(replica: LocalReplica, question: PeerRequest): Promise<Pee
     case 'push': {
       const { from: peer, states, atMs } = question
       if (await isTooOld(store, { atMs })) return { refused: states.length }
-      const { refused, hasOldBackup } = await receivePage(replica, { peer, states })
-      return { refused, hasOldBackup }
+      const { refused, isOutdated, unclear } = await receivePage(replica, { peer, states })
+      if (unclear.length > 0)
+        replica.options.log.warn('cannot accept the old records of a peer', {
+          peer,
+          error: new HoldfastError('REPLICA_TOO_OLD', { replica: peer, records: unclear }),
+        })
+      return { refused, hasOldBackup: isOutdated, unclear: [...unclear] }
     }
     case 'done': {
       const { from: peer, atMs, hasPulled, hasPushed, progress } = question

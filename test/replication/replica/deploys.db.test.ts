@@ -176,9 +176,25 @@ it.for<[string, (guest: Foreign) => unknown, object]>([
   expect(shop.warnings).toEqual([])
 })
 
+it.for<[string, object, string]>([
+  ['fields', { visits: 0, home: { city: 'Graz' }, ordered: [], served: [] }, '"allergy", "floor"'],
+  ['the fields of an equal item', { ordered: [{ name: 'soup' }] }, '"allergy", "note"'],
+])('a put without a context does not inherit %s unless it is told to', async ([, next, names]) => {
+  const { office, shop } = await openBoth(Guest.partial())
+  await expect(shop.put('guest', 'ada', next)).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+    message: expect.stringMatching(`has the fields ${names},.*onUnknownFields: 'keep'.*'drop'`),
+  })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual(ada)
+  await shop.replica.put(shop.hf, 'guest', 'ada', next as never, { onUnknownFields: 'drop' })
+  await shop.pull(office)
+  expect((await office.replica.get('guest', 'ada')).value).toEqual(next)
+})
+
 it('a put removes a declared field, together with the unknown fields inside it', async () => {
   const { office, shop } = await openBoth(Guest.partial())
-  await shop.put('guest', 'ada', { visits: 1 })
+  await shop.replica.put(shop.hf, 'guest', 'ada', { visits: 1 } as never, { onUnknownFields: 'keep' })
   await shop.pull(office)
   expect((await office.replica.get('guest', 'ada')).value).toEqual({ visits: 1, allergy: ['nuts'] })
 })

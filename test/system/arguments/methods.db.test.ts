@@ -319,6 +319,7 @@ const SUBJECTS: readonly Subject[] = [
       status: NOTHING,
       conflicts: [options()],
       conflict: [must('i', 'a text')],
+      purgeConflicts: [TX, must('notes'), must('k')],
     },
   },
   {
