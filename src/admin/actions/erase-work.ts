@@ -1,6 +1,6 @@
 /** Erases work items, and the copies of their data: in children, parents, barriers, results of `once`, messages and the audit log. */
 
-import { shellWord } from '../../core/text/shell-word.ts'
+import { shellOption } from '../../core/text/shell-word.ts'
 import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
 import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
 import { eraseResultsOfWork, findResultsOfWork } from '../../primitives/idempotency/results-of-work.ts'
@@ -15,13 +15,24 @@ import { endOfChild } from '../../work/rows/signals.ts'
 import { MESSAGE_HEADERS } from '../../work/saga/message-step.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
+import type { Caller } from './erase-caller.ts'
 import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
-import type { Item, Selected } from './items.ts'
+import type { Item } from './items.ts'
 
 interface Found extends Record<'parent_id' | 'obstacle', string | null> {
   readonly id: string
   readonly incarnation: unknown
   readonly parent_incarnation: unknown
+  /** 1 if the item has an obstacle that lasts until the caller of the erasure has finished. */
+  readonly awaits_caller: unknown
+}
+
+interface SelectedWork {
+  /** The ids of all items that the filter has found, including those that are kept. */
+  readonly ids: readonly string[]
+  readonly items: readonly Item[]
+  readonly refused: readonly ItemResult[]
+  readonly warnings: readonly string[]
 }
 
 const ITEM_PREFIX = 'work '
@@ -29,13 +40,17 @@ const ITEM_PREFIX = 'work '
 const ABSENT = 'absent'
 const IDS_PER_SEARCH = 200
 
-export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<Selected> {
+export async function selectWork(
+  tx: Transaction,
+  filter: EraseFilter,
+  { lineage }: Caller,
+): Promise<SelectedWork> {
   const { workId, workKey, subject } = filter
   // A worker can turn a start request into a work item at any time. Read the requests before the items, so
   // that such a start is not missed.
   const refused = workId === undefined ? [] : await refuseRequested(tx, workId)
   const warnings = (workKey ?? subject) === undefined ? [] : await describeKeyless(tx)
-  const family = await findFamily(tx, filter)
+  const family = await findFamily(tx, filter, lineage)
   const items: Item[] = []
   const absent = workId === undefined || family.has(workId) ? [] : [workId]
   const messages = await messagesOf(tx, [...family.keys(), ...absent])
@@ -43,6 +58,10 @@ export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<
   for (const { id, incarnation, parent_id, ...item } of family.values()) {
     const obstacle = item.obstacle ?? (waiting.has(id) ? 'has an unfinished message' : null)
     if (obstacle === null) items.push([ITEM_PREFIX + id, String(incarnation)])
+    else if (Number(item.awaits_caller) === 1)
+      warnings.push(
+        `${id}: keeps its data, because it cannot finish before this erasure; erase it afterwards, or let it expire`,
+      )
     else refused.push({ id: ITEM_PREFIX + id, outcome: 'skipped', reason: obstacle })
     if (obstacle === null && parent_id !== null && !family.has(parent_id))
       warnings.push(`${parent_id}: keeps its own data, but cannot be retried without its child ${id}`)
@@ -54,7 +73,25 @@ export async function selectWork(tx: Transaction, filter: EraseFilter): Promise<
     )
   }
   warnings.push(...(await describeUnreached(tx, filter, [...family.values()])))
-  return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+  return {
+    ids: [...family.keys(), ...absent],
+    items,
+    refused: [...refused, ...refusalsOf(messages)],
+    warnings,
+  }
+}
+
+/** Names an item with one of these subjects or ids that can still run, and does not wait for the caller. */
+export async function findUnfinished(
+  tx: Transaction,
+  { subjects, ids }: Record<'subjects' | 'ids', readonly string[]>,
+  { lineage }: Caller,
+): Promise<string | undefined> {
+  const found = [
+    ...(await readWork(tx, sql`${among(tx, 'subject', subjects)} and subject is not null`, lineage)),
+    ...(await readWork(tx, among(tx, 'id', ids), lineage)),
+  ].find((item) => item.obstacle !== null && Number(item.awaits_caller) === 0)
+  return found && ITEM_PREFIX + found.id
 }
 
 async function hasRecords(tx: Transaction, ids: readonly string[]): Promise<boolean> {
@@ -148,7 +185,7 @@ async function describeUnreached(
     order by id`)
   const lines = callers.map(
     ({ id }) =>
-      `${id}: if its steps ran in other databases, run "holdfast erase --work-id ${shellWord(id)}" in each`,
+      `${id}: if its steps ran in other databases, run "holdfast erase ${shellOption('work-id', id)}" in each`,
   )
   if ((workKey ?? subject) === undefined) return lines
   const sought = workKey === undefined ? `the subject "${subject}"` : `the key "${workKey}"`
@@ -163,20 +200,24 @@ async function describeUnreached(
 }
 
 /** Finds the matching work items and their descendants, because a parent passes its data to its children. */
-async function findFamily(tx: Transaction, filter: EraseFilter): Promise<Map<string, Found>> {
+async function findFamily(
+  tx: Transaction,
+  filter: EraseFilter,
+  lineage: Caller['lineage'],
+): Promise<Map<string, Found>> {
+  const read = (where: Sql) => readWork(tx, where, lineage)
   const { workId: id, workKey: key, subject } = filter
   const family = new Map<string, Found>()
   // Each search repeats the condition of its partial index.
-  const childrenOf = (ids: readonly string[]) =>
-    readWork(tx, sql`${among(tx, 'parent_id', ids)} and parent_id > ''`)
+  const childrenOf = (ids: readonly string[]) => read(sql`${among(tx, 'parent_id', ids)} and parent_id > ''`)
   const withKey = (column: Sql, value: string) =>
-    readWork(tx, sql`${column} = ${value} and ${column} > '' and ${isOfKinds(tx, 'name', filter)}`)
+    read(sql`${column} = ${value} and ${column} > '' and ${isOfKinds(tx, 'name', filter)}`)
   let found = [
-    ...(id === undefined ? [] : [...(await readWork(tx, sql`id = ${id}`)), ...(await childrenOf([id]))]),
+    ...(id === undefined ? [] : [...(await read(sql`id = ${id}`)), ...(await childrenOf([id]))]),
     ...(key === undefined
       ? []
       : [...(await withKey(sql`work_key`, key)), ...(await withKey(sql`dedup_key`, key))]),
-    ...(subject === undefined ? [] : await readWork(tx, sql`subject = ${subject}`)),
+    ...(subject === undefined ? [] : await read(sql`subject = ${subject}`)),
   ]
   while (found.length > 0) {
     for (const item of found) family.set(item.id, item)
@@ -284,7 +325,17 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
 }
 
 /** `parent_id` is null if the parent has been deleted, even if a later saga has its id. */
-function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
+function readWork(tx: Transaction, where: Sql, lineage: Caller['lineage'] = []): Promise<Found[]> {
+  // A finished item keeps its data for as long as any of its ancestors is unfinished.
+  const awaitsCaller =
+    lineage.length === 0
+      ? sql`1 = 0`
+      : sql`${among(tx, 'id', lineage)} or (
+          ended_at_ms is not null and (
+            ${among(tx, 'parent_id', lineage)}
+            or ${hasAncestor(tx.store, sql`s`, among(tx, 'parent_id', lineage))}
+          )
+        )`
   return tx.query<Found>(sql`
     select
       id, incarnation, parent_incarnation,
@@ -292,7 +343,8 @@ function readWork(tx: Transaction, where: Sql): Promise<Found[]> {
       case
         when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
         when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga'
-      end as obstacle
+      end as obstacle,
+      case when ${awaitsCaller} then 1 else 0 end as awaits_caller
     from ${tx.store.table('work')} as s
     where ${where}`)
 }

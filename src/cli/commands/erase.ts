@@ -38,6 +38,11 @@ export const eraseCommand: Command = {
       value: 'SCOPE',
       summary: 'erase the results of `once` and `idempotent` in this scope',
     },
+    'keep-once-scope': {
+      type: 'string',
+      value: 'SCOPE',
+      summary: "with --subject: the scope that has the subject's name is not this person's",
+    },
     'dry-run': DRY_RUN,
   },
   examples: [
@@ -61,6 +66,7 @@ export const eraseCommand: Command = {
         ...keys,
         topic: textValue(invocation, 'topic'),
         name: listValue(invocation, 'name'),
+        keepOnceScope: textValue(invocation, 'keep-once-scope'),
       })
       const filter = Object.fromEntries(fields.filter(([, value]) => value !== undefined))
       const { ids, skipped, warnings = [] } = await runAs(invocation, admin, { action: 'data.erase', filter })

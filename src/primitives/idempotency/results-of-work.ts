@@ -42,6 +42,17 @@ export async function findResultsOfWork(
   return links.map(({ result }) => JSON.parse(result))
 }
 
+/** Returns the ids of the work items that have a linked result in this scope of `once`. */
+export async function findWorkOfScope(tx: Transaction, phase: string): Promise<string[]> {
+  const ending = `,${JSON.stringify(phase)}]`
+  const links = await tx.query<{ id: string }>(sql`
+    select distinct id
+    from ${tx.store.table('idempotency_record')}
+    where scope = ${LINK_SCOPE}
+      and substr(result, length(result) - length(${ending}) + 1) = ${ending}`)
+  return links.map(({ id }) => id)
+}
+
 export async function eraseResultsOfWork(tx: Transaction, workIds: readonly string[]): Promise<void> {
   const records = tx.store.table('idempotency_record')
   for (const [id, phase] of await findResultsOfWork(tx, workIds))

@@ -157,7 +157,7 @@ interface AttemptLimits {
     /** Provides the async context of the attempt. */
     inContext<T>(run: () => Promise<T>): Promise<T>
     describe(phase: AttemptPhase, step: string): string
-    readonly row: { readonly trace: string | null }
+    readonly row: { readonly trace: string | null; readonly incarnation: number }
     readonly retryMs: number
     readonly isJob: boolean
     readonly subject: { readonly type: 'job' | 'saga' | 'schedule' }
