@@ -103,12 +103,13 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     )
     expect(plan.sample.toSorted()).toEqual([
       '1 message with the key ada',
-      '2 results of once in the scope ada',
+      '1 result of idempotent in the scope ada',
+      '1 result of once in the scope ada',
       'work ada',
       'work ada/label',
     ])
     expect(await columnsWith(db, ADA)).toEqual(before.filter((column) => !column.startsWith('dead_letter')))
-    expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 4 } })
+    expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 5 } })
     expect(await holdfast(['erase', '--work-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
     expect([await columnsWith(db, ADA), await columnsWith(bank, ADA)]).toEqual([[], []])
     expect([await columnsWith(db, BOB), await columnsWith(bank, BOB)]).toEqual([

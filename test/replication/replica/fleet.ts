@@ -1,4 +1,7 @@
-/** Members with default options, whose processes restart, whose databases are restored, and whose clocks jump ahead together. */
+/**
+ * Members with default options, whose processes restart, whose databases are restored, and whose clocks jump ahead together.
+ * Use it only in long tests, because the quick ones share a process and its pools.
+ */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { silentLog } from 'holdfast'
