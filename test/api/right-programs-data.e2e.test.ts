@@ -1,6 +1,6 @@
 /** Correct programs that resemble a member which is refused with REPLICA_TOO_OLD. */
 import { describe, expect, it } from 'vitest'
-import { DAY_MS, NAMES, openOfficeAndShop, pruneDeletions } from '../replication/replica/fleet.ts'
+import { DAY_MS, NAMES, openOfficeAndShop, pruneDeletions } from '../replication/replica/restores/fleet.ts'
 
 describe('after the others have pruned deletions', () => {
   async function openPruned() {

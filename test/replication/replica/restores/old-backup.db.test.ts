@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { keepState } from '#support/go-back'
 import { inThisRun, type StoreKind, storeKinds } from '#support/stores'
-import { openMember } from './http-member.ts'
+import { openMember } from '../http-member.ts'
 
 const DAY_MS = 86_400_000
 const members = ['office', 'shop']

@@ -11,9 +11,9 @@ import { openHoldfast } from '#support/database/open-holdfast'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { keepState } from '#support/go-back'
 import type { StoreKind } from '#support/stores'
-import { postgresDialect } from '../../../src/store/postgres/postgres-dialect.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import { sqliteDialect } from '../../../src/store/sqlite/sqlite-dialect.ts'
+import { postgresDialect } from '../../../../src/store/postgres/postgres-dialect.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
+import { sqliteDialect } from '../../../../src/store/sqlite/sqlite-dialect.ts'
 
 export const DAY_MS = 86_400_000
 

@@ -5,7 +5,7 @@
 import { isHoldfastError } from 'holdfast'
 import { expect, it } from 'vitest'
 import { casesOf, SEED } from '#support/random/cases'
-import { seededRandom } from '../../../src/api/testing/index.ts'
+import { seededRandom } from '../../../../src/api/testing/index.ts'
 import { DAY_MS, type Fleet, NAMES, type Name, openFleet, type Site } from './fleet.ts'
 
 const STEPS = 200
