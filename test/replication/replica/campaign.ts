@@ -130,13 +130,14 @@ class Campaign {
       if (error.code !== 'REPLICA_SIBLINGS') throw error
     })
     const [payload] = (await site.sent()) as [{ at: string } | undefined]
-    if (change === undefined || payload === undefined) return
+    // Under `last-writer-wins`, the deletion of an absent record is sent too, although it returns no change.
+    if (payload === undefined) return
     this.#writes++
     const op: Op = { id, site: site.id, record, deleted: deletes, stamp: payload.at, amount }
     this.#model.write(op, stale?.seen ?? known)
     const after: Known = new Set(this.#model.known(site.id, record))
     // Some clients keep the returned context and reuse it when it may be stale.
-    if (this.#random() < 0.3) {
+    if (this.#random() < 0.3 && change !== undefined) {
       const { context } = change
       const seen = stale === undefined ? after : new Set([...stale.seen, op])
       this.#held.set(`${site.id}/${record}`, { context, seen })
