@@ -24,6 +24,21 @@ export interface SqliteStatementLike {
   safeIntegers?(on: boolean): unknown
   /** Makes node:sqlite return integers as bigint. */
   setReadBigInts?(on: boolean): unknown
+  /** Overrides the option `returnArrays` of node:sqlite. */
+  setReturnArrays?(on: boolean): unknown
+}
+
+/** Prepares a statement whose rows are objects, whatever the application has chosen for its connection. */
+export function prepareStatement(db: SqliteDatabaseLike, text: string): SqliteStatementLike {
+  const statement = db.prepare(text)
+  statement.setReturnArrays?.(false)
+  return statement
+}
+
+/** Returns the path of the database, or an empty string if it is in memory. */
+export function fileOfDatabase(db: SqliteDatabaseLike): string {
+  const [{ file }] = prepareStatement(db, 'pragma database_list').all() as [{ file: string }]
+  return file
 }
 
 export function inTransaction(db: SqliteDatabaseLike): boolean {
