@@ -8,7 +8,11 @@ export interface PgPoolLike {
   // biome-ignore lint/suspicious/noExplicitAny: the events have different values
   on?(event: 'error' | 'acquire', listener: (value: any) => void): unknown
   /** `max` is the maximum number of connections. */
-  readonly options?: { readonly max?: number | undefined; readonly connectionString?: string | undefined }
+  readonly options?: {
+    readonly max?: number | undefined
+    readonly connectionString?: string | undefined
+    readonly binary?: boolean | undefined
+  }
   /** The number of callers that are waiting for a connection. */
   readonly waitingCount?: number
   // biome-ignore lint/suspicious/noExplicitAny: pg's Pool carries its Client class without public types

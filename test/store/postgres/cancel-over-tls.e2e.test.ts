@@ -28,3 +28,9 @@ it.for([
   await expect(aborted).rejects.toThrow('stop')
   await expect.poll(running).toBe(0)
 })
+
+it('says why it does not trust a certificate', async () => {
+  const pool = new pg.Pool({ connectionString: server.url, ssl: true })
+  onTestFinished(() => pool.end())
+  await expect(holdfast(pool).migrate()).rejects.toThrow(/could not be reached.*self-signed certificate/)
+})
