@@ -44,6 +44,10 @@ interface ThriftMessage extends Header {
 export function decodeThriftMessage(frame: Buffer): ThriftMessage {
   const reader = new Reader(frame)
   const version = i32.read(reader)
+  // Without a version, a message begins with the length of its name. On a buffered transport, that length is taken
+  // for the length of a frame, which then has only the name.
+  if (version >>> 8 === 0 || /^\w{4,255}$/.test(frame.toString('latin1', 0, 256)))
+    throw malformedFrame("it lacks the protocol's version; set strict_write=True, which is the default")
   if (version >>> 16 !== 0x8001)
     throw malformedFrame(
       "it uses another protocol; use the binary protocol (TBinaryProtocolFactory, ThriftPy's default)",

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { fc } from '#support/random/fast-check'
-import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
+import { decodeThriftMessage, encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
 import { Frames, inTransport } from '../../../src/primitives/thrift/frames.ts'
 import { health, startWork } from '../../../src/primitives/thrift/idl.ts'
 
@@ -63,4 +63,11 @@ it.each([
   const frames = new Frames()
   frames.push(Buffer.concat([start, Buffer.from(hex, 'hex')]))
   expect(() => frames.next(4_096)).toThrow(message)
+})
+
+it.each(['buffered', 'framed'] as const)('names strict_write if a %s reply has no version', (transport) => {
+  const reply = Buffer.from('\0\0\0\x10\0\0\0\x06charge\x02\0\0\0\x01\0', 'latin1')
+  const frames = new Frames()
+  frames.push(inTransport(reply, transport))
+  expect(() => decodeThriftMessage(frames.next(255) as Buffer)).toThrow(/strict_write=True/)
 })
