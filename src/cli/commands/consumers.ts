@@ -65,7 +65,7 @@ export const consumerCommands: readonly Command[] = [
       changeCommand(
         invocation,
         { action: 'consumers.take-over', filter: consumerOf(invocation) },
-        'took over',
+        'requested the takeover of',
         'consumer',
       ),
   },

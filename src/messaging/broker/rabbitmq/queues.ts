@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { encodeName } from '../names.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
 
@@ -25,9 +26,16 @@ export function defaultQueue(exchange: string, group: string): string {
   return `${encodeName(exchange, 160, '.')}:${encodeName(group, 90, '.')}`
 }
 
-/** Returns the name of the queue that says which store reads the group's default queue. See owner.ts. */
-export function ownerQueue(exchange: string, group: string): string {
-  return `${encodeName(exchange, 160, '.')}:${encodeName(group, 88, '.')}:owner`
+/** The queues that say which store reads a group's default queue. See owner.ts. */
+export interface MarkQueues {
+  readonly owner: string
+  readonly counter: string
+}
+
+export function markQueues(exchange: string, group: string): MarkQueues {
+  const owner = `${encodeName(exchange, 160, '.')}:${encodeName(group, 88, '.')}:owner`
+  // The name is short, but begins and ends like the other one, because permissions are patterns of names.
+  return { owner, counter: `${owner.slice(0, 40)}:${hash('sha256', owner).slice(0, 16)}:owner` }
 }
 
 /** Creates a queue that receives all messages of a topic or fanout exchange. */

@@ -90,6 +90,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
       'Continues from another store’s position on the broker. That store’s consumer stops receiving events.',
     appliesTo: 'No worker has run a consumer with this name.',
     isRisky: true,
+    isRequest: true,
   },
   'consumers.remove': {
     verb: 'Remove',

@@ -106,4 +106,38 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
     await mail.topic.publish(mail.hf, 'placed', 'a2')
     await expect.poll(text.effects).toEqual(['a2'])
   })
+
+  it.each([
+    ['that has been taken over 127 times', '', 'notify', 127],
+    ['with the longest names', 'x'.repeat(64), 'ü'.repeat(80), 0],
+  ])('moves a consumer %s from store to store', async (_, suffix, group, takeovers) => {
+    const name = randomUUID() + suffix
+    const other = new Connection(url)
+    onTestFinished(() => other.close())
+    if (takeovers > 0) {
+      const mark = { 'x-queue-type': 'quorum', 'x-max-length-bytes': takeovers * 2 ** 24 + 0xabcdef } as const
+      await other.queueDeclare({ queue: `${name}:${group}:owner`, durable: true, arguments: mark })
+    }
+    async function open() {
+      const service = await openService(name)
+      const worker = () => service.hf.worker([service.topic.consumer(group, { placed: record })])
+      const admin = createAdmin(service.hf)
+      const isRejected = () =>
+        until(async () => (await admin.overview()).warnings.some(({ kind }) => kind === 'group-taken'))
+      return { ...service, worker, admin, isRejected }
+    }
+    const [mail, text] = [await open(), await open()]
+    if (takeovers === 0) await text.worker().drain()
+    for (const [turn, { hf, topic, effects, worker, admin, isRejected }] of [mail, text, mail].entries()) {
+      const running = worker()
+      const started = running.start()
+      await isRejected()
+      await admin.run({ action: 'consumers.take-over', filter: { name: group } }, { actor: 'ann' })
+      await started
+      await topic.publish(hf, 'placed', `a${turn}`)
+      await expect.poll(effects).toContain(`a${turn}`)
+      await running.stop()
+    }
+    expect([await mail.effects(), await text.effects()]).toEqual([['a0', 'a2'], ['a1']])
+  })
 })
