@@ -22,7 +22,8 @@ export interface SagaOptions<
    * It is retried like them, and does not run if an operator abandons the saga. It cannot be combined with
    * `debounce`. If a start's handle has `isNew: false`, no saga undoes that transaction.
    *
-   * A saga that was started with it waits for a worker that has it, so replace it with `false` to remove it.
+   * It runs only for sagas that were started with it, because an earlier start may have written nothing to undo.
+   * Such a saga waits for a worker that has it, so replace it with `false` to remove it.
    * Default: none.
    */
   readonly compensate?: ((tx: Tx, input: Input) => unknown) | false

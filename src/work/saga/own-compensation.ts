@@ -19,7 +19,9 @@ export function registerOwnCompensation(run: WorkRun): void {
   const { row, env } = run
   const { compensate } = env.definition.options
   const undo = compensate || undefined
-  const isMissing = compensate === undefined && row.hasCompensation
+  // A saga that was started before a deploy added the option may have nothing to undo.
+  if (!row.hasCompensation) return
+  const isMissing = compensate === undefined
   // A request from SQL or Python that the definition has rejected has no valid input to pass.
   if (!(undo || isMissing) || readRefusedStart(row.input) !== undefined) return
   if (isMissing && env.dry) void awaitOption(run)

@@ -134,13 +134,20 @@ describe.each(inThisRun(storeKinds))("a saga's compensate on %s", (kind) => {
     expect(await saga.state()).toBe('completed')
   })
 
-  it('runs for a saga that was started before the option was added', async () => {
+  it('does not run for a saga that was started before the option was added', async () => {
     const { hf, effects } = await openShop()
-    await hf.saga('checkout', awaitPayment).start(hf, 'a', { id: 'a' })
+    const before = hf.saga('checkout', awaitPayment)
+    await before.start(hf, 'waiting', { id: 'waiting' })
+    await hf.worker([before]).drain()
+    await before.start(hf, 'queued', { id: 'queued' })
     const checkout = hf.saga('checkout', awaitPayment, { compensate })
-    await checkout.get('a').cancel()
+    await checkout.start(hf, 'new', { id: 'new' })
+    for (const id of ['waiting', 'queued', 'new']) await checkout.get(id).cancel()
     await hf.worker([checkout]).drain()
-    expect(await effects()).toEqual(['release a'])
+    expect(await checkout.get('waiting').state()).toBe('cancelled')
+    expect((await effects()).filter((effect) => String(effect).startsWith('release'))).toEqual([
+      'release new',
+    ])
   })
 
   it.each([
