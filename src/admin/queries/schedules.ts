@@ -92,11 +92,15 @@ export async function readWatchedSchedules(reader: BoundedReader): Promise<Watch
         and is_declared = 0
       order by next_at_ms
       limit 1
-    )
+    ) as name
     from ${keyRows(reader, ['work_name'], keys)}`
-  const others =
-    keys.length === 0 ? [] : await selectSchedules(store, sql`name in (${earliest}) order by work_name`)
-  return [...declared, ...others].map(toView)
+  // In one statement, the planner could walk all schedules in the order of an index, and look each up among these.
+  const found = keys.length === 0 ? [] : await store.read<{ name: string | null }>(earliest)
+  const names = found.flatMap(({ name }) => name ?? [])
+  const others = names.length === 0 ? [] : await readScheduleRows(store, names)
+  return [...declared, ...others.toSorted((a, b) => names.indexOf(a.name) - names.indexOf(b.name))].map(
+    toView,
+  )
 }
 
 /** A process with newer time zones or a newer release can store a schedule that this one cannot read. */
