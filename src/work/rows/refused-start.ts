@@ -8,6 +8,8 @@ export interface RefusedStart {
   readonly json: string | null
   /** The requested id, if it belongs to another item. */
   readonly takenId?: string
+  /** How many processes have died while they validated the input. Only an operator's retry validates it again. */
+  readonly deaths?: number
   /**
    * The options of the request that a definition can reject. They are checked again if an operator retries
    * the item.

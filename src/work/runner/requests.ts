@@ -22,6 +22,14 @@ export async function runRefusedStart(
     const reason = 'it was started with another name or input'
     throw new HoldfastError('WORK_ID_TAKEN', { ...run.subject, id: refused.takenId, reason })
   }
+  if (refused.deaths !== undefined && run.row.retryId === null) {
+    const message = `a worker died ${refused.deaths} times while it validated this input, probably for lack of memory`
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: `input of ${definition.kind} "${definition.name}"`,
+      issues: [{ path: '$', message }],
+      remedy: 'a retry validates it again',
+    })
+  }
   const { store } = run.env
   const { input, inputHash, inputCheck, key, subject, keyConcurrency, keyRate } = await checkRequest(
     store,
