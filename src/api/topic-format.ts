@@ -113,7 +113,10 @@ export class TopicFormat {
     const given = this.#withOwnHeaders(options, output)
     const reduced = yield* stripFields(subject, schema, data, output)
     const id = given?.id ?? randomUUID()
-    const content = contentOf(toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key), key)
+    const record = toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key)
+    // Check the bytes too, because the text of a huge value would fill the heap.
+    checkSize(subject, record.value ?? '', maxPayloadBytes)
+    const content = contentOf(record, key)
     checkSize(subject, content.payload, maxPayloadBytes)
     const headers = {
       ...given?.headers,

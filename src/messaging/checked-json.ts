@@ -28,7 +28,7 @@ export function* toCheckedJson(
   return { json: reduced === whole ? json : withExponents(JSON.stringify(reduced)), output }
 }
 
-export function checkSize(subject: string, payload: string, limit: number): void {
+export function checkSize(subject: string, payload: string | Uint8Array, limit: number): void {
   const bytes = Buffer.byteLength(payload)
   if (bytes <= limit) return
   const message = `the encoded value has ${bytes} bytes; the limit is ${limit}`

@@ -42,6 +42,7 @@ interface Declared {
 }
 
 const STEPS_MAX = 100
+const STEPS_RULE = `must have 1 to ${STEPS_MAX} steps`
 const MAX_ANSWER_BYTES = 2_000_000
 /**
  * Outages do not use up attempts, so a few are enough. That way, a failing step leads to compensation
@@ -80,8 +81,11 @@ const Step = v.pipe(
 
 const Input = v.strictObject({
   steps: v.pipe(
+    // Count the steps first, because validating a huge list would fill the heap.
+    v.array(v.any()),
+    v.minLength(1, STEPS_RULE),
+    v.maxLength(STEPS_MAX, STEPS_RULE),
     v.array(Step),
-    v.check((steps) => steps.length > 0 && steps.length <= STEPS_MAX, `must have 1 to ${STEPS_MAX} steps`),
   ),
   publishTo: v.optional(storedName(100)),
 })

@@ -21,9 +21,9 @@ export function writeConfig(config: object | string) {
 const READY = /listening for Thrift|holdfast serve has started/
 
 /** Runs `holdfast serve` until the test ends. */
-export async function serve(config: object) {
+export async function serve(config: object, nodeOptions: readonly string[] = []) {
   const folder = writeConfig(config)
-  const child = spawn(process.execPath, [main, 'serve', '--migrate'], { cwd: folder.path })
+  const child = spawn(process.execPath, [...nodeOptions, main, 'serve', '--migrate'], { cwd: folder.path })
   const closed = once(child, 'close')
   onTestFinished(() => void child.kill('SIGKILL'))
   let log = ''

@@ -29,6 +29,8 @@ export function encodeJson(
   maxLevels = NESTING_MAX,
 ): string {
   const ancestors = new Set<object>()
+  /** A lower bound of the size so far. It rejects a huge value before its JSON fills the heap. */
+  let leastBytes = 0
   const text = stringifyIfPlain(value, limitBytes) ?? JSON.stringify(check(value, '$'))
   const bytes = Buffer.byteLength(text)
   if (bytes > limitBytes) reject('$', `the value has ${bytes} bytes as JSON; the limit is ${limitBytes}`)
@@ -38,7 +40,14 @@ export function encodeJson(
     throw new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path, message }] })
   }
 
+  function checkRoomFor(bytes: number): void {
+    if (leastBytes + bytes > limitBytes)
+      reject('$', `the value has at least ${leastBytes + bytes} bytes as JSON; the limit is ${limitBytes}`)
+  }
+
   function check(v: unknown, path: string): unknown {
+    leastBytes += typeof v === 'string' ? v.length + 2 : 1
+    checkRoomFor(0)
     switch (typeof v) {
       case 'string':
         if (v.includes('\0')) reject(path, 'text contains a NUL character')
@@ -66,11 +75,7 @@ export function encodeJson(
     ancestors.add(v)
     try {
       checkDate(v, path)
-      if (typeof (v as { toJSON?: unknown }).toJSON === 'function') {
-        const json = (v as { toJSON: () => unknown }).toJSON()
-        checkRequest(v, json, path)
-        return check(json, path)
-      }
+      if (typeof (v as { toJSON?: unknown }).toJSON === 'function') return checkConverted(v, path)
       checkShape(v, path)
       if (Array.isArray(v)) {
         for (let i = 0; i < v.length; i++) {
@@ -81,13 +86,23 @@ export function encodeJson(
       }
       for (const [name, member] of Object.entries(v)) {
         const memberPath = pathOfMember(path, name)
+        if (member === undefined) continue
         check(name, memberPath)
-        if (member !== undefined) check(member, memberPath)
+        check(member, memberPath)
       }
       return v
     } finally {
       ancestors.delete(v)
     }
+  }
+
+  function checkConverted(v: object, path: string): unknown {
+    // The JSON of a Buffer has a number and a comma for each byte.
+    if (Buffer.isBuffer(v)) checkRoomFor(2 * v.byteLength)
+    leastBytes -= 1 // the result takes the place of this object
+    const json = (v as { toJSON: () => unknown }).toJSON()
+    checkRequest(v, json, path)
+    return check(json, path)
   }
 
   /** The `toJSON` of an HTTP client's error or response can return the headers of its request. */

@@ -10,12 +10,12 @@ import { NESTING_MAX } from './nesting.ts'
 const UNSTORABLE = /\\u(?:0000|d[89a-f])/
 
 /**
- * Returns the JSON of a plain value, or undefined if the caller must look at the value more closely. The search ends after
- * `maxValues`, because a value that shares its parts can be huge as JSON. Never throws.
+ * Returns the JSON of a plain value, or undefined if the caller must look at the value more closely. The search ends once
+ * the JSON must exceed `maxBytes`, because a value that shares its parts can be huge as JSON. Never throws.
  */
-export function stringifyIfPlain(value: unknown, maxValues: number): string | undefined {
+export function stringifyIfPlain(value: unknown, maxBytes: number): string | undefined {
   try {
-    if (countDown(value, maxValues, NESTING_MAX) < 0) return undefined
+    if (countDown(value, maxBytes, NESTING_MAX) < 0) return undefined
     const text = JSON.stringify(value)
     return UNSTORABLE.test(text) ? undefined : text
   } catch {
@@ -23,9 +23,10 @@ export function stringifyIfPlain(value: unknown, maxValues: number): string | un
   }
 }
 
-/** Subtracts the number of values in `value` from `left`. The result is negative if one of them is not plain. */
+/** Subtracts a lower bound of the size of `value` from `left`. The result is negative if a part is not plain. */
 function countDown(value: unknown, left: number, levels: number): number {
-  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return left - 1
+  if (typeof value === 'string') return left - 1 - value.length
+  if (typeof value === 'boolean' || value === null) return left - 1
   if (typeof value === 'number') return Number.isFinite(value) ? left - 1 : -1
   if (typeof value !== 'object' || levels === 0 || !isPlainContainer(value)) return -1
   let rest = left - 1

@@ -29,11 +29,14 @@ interface StandardIssue {
 export type SchemaInput<S> = S extends StandardSchemaV1<infer Input, unknown> ? Input : never
 export type SchemaOutput<S> = S extends StandardSchemaV1<unknown, infer Output> ? Output : never
 
+/** A long list can have a million issues, and describing them all would need more memory than the value. */
+const ISSUES_MAX = 100
+
 /**
  * Validates `value` and returns the schema's output, with defaults and transformations applied. Returns a
  * promise only if the schema is asynchronous. If `value` was decoded from JSON, `beforeJson` is the original.
  *
- * @throws PAYLOAD_INVALID with the path of every invalid field. The schema library's own messages may quote
+ * @throws PAYLOAD_INVALID with the paths of the first 100 invalid fields. The schema library's own messages may quote
  * the value, so they appear only in the `detail` of each issue.
  */
 export function checkSchema<Output>(
@@ -44,10 +47,12 @@ export function checkSchema<Output>(
 ): Output | Promise<Output> {
   const unwrap = (result: StandardResult<Output>): Output => {
     if (result.issues === undefined) return result.value
-    throw new HoldfastError('PAYLOAD_INVALID', {
-      subject,
-      issues: result.issues.map((issue) => new SchemaIssue(issue, value, beforeJson)),
-    })
+    const issues: PayloadIssue[] = result.issues
+      .slice(0, ISSUES_MAX)
+      .map((issue) => new SchemaIssue(issue, value, beforeJson))
+    const omitted = result.issues.length - issues.length
+    if (omitted > 0) issues.push({ path: '$', message: `and ${omitted} more` })
+    throw new HoldfastError('PAYLOAD_INVALID', { subject, issues })
   }
   // A recursive schema overflows the stack. Checking the depth of every value first would cost another pass.
   const explain = (error: unknown): never => {

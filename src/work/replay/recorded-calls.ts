@@ -7,6 +7,8 @@ export class RecordedCalls {
   readonly #rows = new Map<string, CallRow>()
   /** The positions of loaded calls that the replay has not reached yet. */
   readonly #unreplayed = new Set<string>()
+  /** The positions of the calls that the code has made, but that have no row yet. */
+  readonly awaitingRow = new Set<string>()
   #lastOrder = 0
   /** The size of all results. */
   #bytes = 0
@@ -56,6 +58,7 @@ export class RecordedCalls {
     if (row.result !== result)
       this.#bytes += Buffer.byteLength(row.result ?? '') - Buffer.byteLength(result ?? '')
     this.#rows.set(row.position, row)
+    this.awaitingRow.delete(row.position)
     return row
   }
 
