@@ -34,9 +34,10 @@ import { listSchedules } from './queries/schedules.ts'
 import { readTransactions } from './queries/two-phase.ts'
 import { groupWork } from './queries/work-counts.ts'
 import { readWorkDetails } from './queries/work-details.ts'
-import { readWorkPage } from './queries/work-list.ts'
+import { countMatches, readWorkPage } from './queries/work-list.ts'
 import { readWorkers } from './queries/workers.ts'
 import { findEvents } from './search/events.ts'
+import { matched, withMatch } from './search/exact-match.ts'
 import { find } from './search/find.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
@@ -51,7 +52,8 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
     overview: () => readOverview(context),
     find: async (text) => find(context, parseTextInput('admin.find', text)),
     delivery: () => readDelivery(store, context.read),
-    messages: async (query) => read(listMessages, ...parseQuery('admin.messages', MESSAGES, query)),
+    messages: async (query) =>
+      read(matched('messages', listMessages), ...parseQuery('admin.messages', MESSAGES, query)),
     async message(id) {
       const address = parseAddress(id)
       return address === undefined ? null : read(showMessage, address)
@@ -59,10 +61,15 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
     events: async (query) => read(findEvents, ...parseEventQuery(query)),
     failures: () => readFailures(context.read),
     deadLetters: async (query) =>
-      read(listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
+      read(matched('dead-letters', listDeadLetters), ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
     deadLetter: async (id) => read(showDeadLetter, parseTextInput('admin.deadLetter', id)),
     workGroups: () => read(groupWork),
-    work: async (query) => read(readWorkPage, ...parseQuery('admin.work', WORK_FILTER, query)),
+    work: async (query) =>
+      read(matched('work', readWorkPage), ...parseQuery('admin.work', WORK_FILTER, query)),
+    async workCounts(given = {}) {
+      const [filter] = parseQuery('admin.workCounts', WORK_FILTER, { filter: given })
+      return read(async (reader) => countMatches(reader, await withMatch(reader, 'work', filter)))
+    },
     workItem: async (id) => read(readWorkDetails, parseTextInput('admin.workItem', id)),
     workers: () => read(readWorkers),
     kinds: () => read(readKinds),

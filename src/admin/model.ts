@@ -19,7 +19,7 @@ import type {
   ScheduleView,
   WorkerView,
 } from './model/work.ts'
-import type { ListedWork, WorkDetailsView, WorkGroup, WorkSelection } from './model/work-items.ts'
+import type { ListedWork, WorkCounts, WorkDetailsView, WorkGroup, WorkSelection } from './model/work-items.ts'
 
 export type * from './model/actions.ts'
 export type { Content, ContentOrigin, ErrorView, Redact } from './model/content.ts'
@@ -98,6 +98,8 @@ export interface Admin {
   workGroups(): Promise<Groups<WorkGroup> | null>
   /** Lists jobs and other work items, newest first. */
   work(query?: ListQuery<WorkSelection>): Promise<Page<ListedWork> | null>
+  /** Counts the matches of a filter in each state. */
+  workCounts(filter?: WorkSelection): Promise<WorkCounts | null>
   /** Returns one work item with its timeline. */
   workItem(id: string): Promise<WorkDetailsView | null>
 

@@ -1,6 +1,6 @@
 /** Connects commands to the reads and actions that applications and the studio use too. */
 import { adminOf } from '../admin/admin.ts'
-import type { ActionReport, ActionRequest } from '../admin/model/actions.ts'
+import type { ActionReport, ActionRequest, ItemResult } from '../admin/model/actions.ts'
 import type { Admin } from '../admin/model.ts'
 import { plural } from '../core/text/plural.ts'
 import type { Store } from '../store/store.ts'
@@ -47,9 +47,30 @@ export function describeChange(invocation: Invocation, done: string, count: numb
 
 /** Returns one line for each warning and each skipped item. */
 export function describeDetails({ warnings = [], skipped }: ActionReport): string[] {
-  return [...warnings, ...skipped.map(({ id, label = id, reason }) => `${label}: ${reason}`)].map(
-    (line) => `  ${line}`,
-  )
+  return [...warnings, ...skipped.map(describeSkipped)].map((line) => `  ${line}`)
+}
+
+/** Shows the id too, because the commands take it. The ids of waiting messages are lists, which no command takes. */
+function describeSkipped(result: ItemResult): string {
+  const { id, label } = result
+  const name = label === undefined || label === id ? id : id.startsWith('[') ? label : `${label} (${id})`
+  return `${name}: ${withRemedy(result)}`
+}
+
+const REMEDIES = {
+  from: 'to run it again, name the first step with --from',
+  step: 'choose one with --step',
+  force: 'if that service is retired, pass --force, and --topic if you mean only this topic',
+}
+
+/** Returns why an item was skipped, and the option that would include it. */
+export function withRemedy({ reason, isRisk, repeats, needs }: ItemResult): string {
+  const remedies = [
+    isRisk && 'if you accept that, pass --accept-risk',
+    repeats && 'check each, then accept it with --accept-repeat',
+    needs && REMEDIES[needs],
+  ]
+  return [reason, ...remedies].filter(Boolean).join('; ')
 }
 
 /**

@@ -17,6 +17,7 @@ export const READS = [
   'deadLetter',
   'workGroups',
   'work',
+  'workCounts',
   'workItem',
   'kinds',
   'schedules',

@@ -231,7 +231,7 @@ describe.each(inThisRun(storeKinds))('jobs in the admin API on %s', (kind) => {
       notes: [expect.stringContaining('only some of the inputs')],
     })
     for (const search of ['acme', id])
-      expect(await admin.work({ filter: { search } })).toMatchObject({
+      expect(await admin.work({ filter: { search, match: 'partial' } })).toMatchObject({
         items: [{ id }],
         note: expect.stringContaining('has not reached its end'),
       })

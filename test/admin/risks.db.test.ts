@@ -6,7 +6,10 @@ import { freshShop, record } from '../api/messages/shop.ts'
 import { holdfast as runCommand } from '../cli/run.ts'
 
 const ANN = { actor: 'ann' }
-const REFUSED = { ids: [], skipped: [{ isRisk: true, reason: expect.stringContaining('--accept-risk') }] }
+const REFUSED = {
+  ids: [],
+  skipped: [{ isRisk: true, risks: expect.any(Array), reason: expect.not.stringContaining('--') }],
+}
 const final = () => Object.assign(new Error('no'), { final: true, outcome: 'not-applied' })
 
 describe.each(inThisRun(storeKinds))('on %s', (kind) => {

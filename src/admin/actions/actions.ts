@@ -20,6 +20,8 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { ActionBatch, ActionPlan, ActionReport, ActionRequest, ItemResult } from '../model.ts'
 import { COUNT_MAX, type Context, capped, exactReader, storeIn } from '../paging/reader.ts'
+import { readFailures } from '../queries/failures.ts'
+import { withMatch } from '../search/exact-match.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
 import type { Item, Targets } from './items.ts'
 import { requireKnownNames } from './known-names.ts'
@@ -40,11 +42,8 @@ interface Progress {
 
 const START: Progress = { taken: 0 }
 
-export async function planAction(
-  context: Context,
-  request: ActionRequest,
-  actor: string,
-): Promise<ActionPlan> {
+export async function planAction(context: Context, given: ActionRequest, actor: string): Promise<ActionPlan> {
+  const request = await withDecidedMatch(context, given)
   const targets = targetsOf(context, request, actor)
   const { selection, count, sample, note, refused, warned, workNames } = await select(
     targets,
@@ -53,14 +52,28 @@ export async function planAction(
     COUNT_MAX,
   )
   const labels = await targets.labels?.(sample)
+  const { true: risky = [], false: others = [] } = Object.groupBy(
+    refused,
+    ({ isRisk }) => `${isRisk === true}`,
+  )
   return {
-    id: await openEntry(context.store, entryOf(request, actor, workNames), JSON.stringify(selection)),
+    id: await openEntry(
+      context.store,
+      await entryOf(context, request, actor, workNames),
+      JSON.stringify(selection),
+    ),
     action: request.action,
     count,
     sample: sample.map((id) => labels?.get(id) ?? id),
     note,
     ...warned,
-    ...(refused.length > 0 && { refused: { count: refused.length, sample: refused.slice(0, 10) } }),
+    ...(refused.length > 0 && {
+      refused: {
+        count: refused.length,
+        risky: risky.length,
+        sample: await labelled(targets, [...risky.slice(0, 10), ...others.slice(0, 10)]),
+      },
+    }),
   }
 }
 
@@ -110,11 +123,12 @@ const SKIPPED_MAX = 100
  */
 export async function runAction(
   context: Context,
-  request: ActionRequest,
+  given: ActionRequest,
   { actor, dryRun, maxItems = 1_000_000 }: RunOptions,
 ): Promise<ActionReport> {
   const { store } = context
   if (!dryRun) refuseNesting('admin.run', store)
+  const request = await withDecidedMatch(context, given)
   const targets = targetsOf(context, request, actor)
   const { selection, isCut, refused, warned, workNames } = await select(
     targets,
@@ -126,10 +140,13 @@ export async function runAction(
     request.action,
     !isCut ||
       `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; ` +
-        'select fewer, for example with --older-than',
+        'select fewer, for example by their age',
   )
-  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, workNames))
-  const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
+  const id = dryRun ? undefined : await openEntry(store, await entryOf(context, request, actor, workNames))
+  const [ids, skipped]: [string[], ItemResult[]] = [
+    [],
+    await labelled(targets, refused.slice(0, SKIPPED_MAX)),
+  ]
   let unlisted = 0
   function report(changed: readonly string[]): void {
     const listed = changed.slice(0, maxItems - ids.length)
@@ -152,6 +169,23 @@ export async function runAction(
     if (batch.isDone) return { ids, ...(unlisted > 0 && { unlisted }), skipped, ...warned }
     progress = batch.progress
   }
+}
+
+/** Later batches select their items again, and must not widen the search once its exact matches are gone. */
+async function withDecidedMatch({ read }: Context, request: ActionRequest): Promise<ActionRequest> {
+  const family = request.action.split('.')[0]
+  if (!('search' in request.filter) || family === 'locks') return request
+  const list = family === 'messages' || family === 'dead-letters' ? family : 'work'
+  const { filter } = request
+  return {
+    ...request,
+    filter: (await read((reader) => withMatch(reader, list, filter))) ?? filter,
+  } as ActionRequest
+}
+
+async function labelled(targets: Targets, results: ItemResult[]): Promise<ItemResult[]> {
+  const labels = results.length === 0 ? null : await targets.labels?.(results.map(({ id }) => id))
+  return labels ? results.map((one) => ({ ...one, label: labels.get(one.id) ?? one.id })) : results
 }
 
 async function select(targets: Targets, store: Store, request: ActionRequest, max: number) {
@@ -270,13 +304,19 @@ function claimBatch(
   )
 }
 
-function entryOf(request: ActionRequest, actor: string, workNames: readonly string[]): NewEntry {
+async function entryOf(
+  context: Context,
+  request: ActionRequest,
+  actor: string,
+  workNames: readonly string[],
+): Promise<NewEntry> {
   const value = 'payload' in request ? request.payload : 'result' in request ? request.result : undefined
   return {
     actor,
     action: request.action,
     filter: {
       ...request.filter,
+      ...('cause' in request.filter && { error: await describeCause(context, request.filter.cause) }),
       ...('force' in request && request.force && { force: true }),
       ...('acceptRisk' in request && request.acceptRisk && { acceptRisk: true }),
       ...('to' in request && { to: request.to }),
@@ -288,6 +328,18 @@ function entryOf(request: ActionRequest, actor: string, workNames: readonly stri
     },
     value,
   }
+}
+
+/**
+ * The action may remove the last item with this cause, so the audit log needs the text. An erasure does not reach it
+ * there, so words that could identify a person, such as addresses and long numbers, are left out.
+ */
+async function describeCause({ read }: Context, cause: string | undefined): Promise<string | undefined> {
+  const group = (await readFailures(read))?.groups.find((one) => one.cause === cause)
+  return group?.reason
+    .slice(0, 300)
+    .toWellFormed()
+    .replaceAll(/\S*(?:@|\d{4})\S*/g, '…')
 }
 
 function idsOf(items: readonly Item[]): string[] {

@@ -15,7 +15,7 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { encodeWorkValue } from '../../work/rows/value.ts'
 import type { AuditEntry, Content, ItemResult, Page, Totals } from '../model.ts'
-import { limited, toContent } from '../paging/content.ts'
+import { limited, redactText, toContent } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 import type { PageRequest, PositionedRow } from '../paging/scan.ts'
 import { readPage } from '../paging/search.ts'
@@ -175,7 +175,7 @@ export async function listAudit(reader: BoundedReader, request: PageRequest): Pr
     atMs: Number(row.at_ms),
     actor: row.actor,
     action: row.action_name,
-    filter: withoutSearchText(reader, row.target),
+    filter: redactFilter(reader, row.target),
     value: row.sent === null ? null : sentContent(reader, row.sent, row),
     totals: JSON.parse(row.totals),
     results: JSON.parse(row.results),
@@ -208,8 +208,13 @@ function sentContent(
  * Hides the search text of an audit entry if `redact` is set, because the operator may have searched for a
  * secret. The text cannot be passed to `redact`, since it belongs to no particular topic or kind of work.
  */
-function withoutSearchText({ redact }: BoundedReader, target: string): string {
-  if (redact === undefined) return target
-  const filter = JSON.parse(target) as { search?: string }
-  return filter.search === undefined ? target : JSON.stringify({ ...filter, search: '(hidden)' })
+function redactFilter(reader: BoundedReader, target: string): string {
+  if (reader.redact === undefined) return target
+  const filter = JSON.parse(target) as Partial<Record<'search' | 'error' | 'name' | 'topic', string>>
+  const { search, error, topic = '', name = topic } = filter
+  return JSON.stringify({
+    ...filter,
+    ...(search !== undefined && { search: '(hidden)' }),
+    ...(error !== undefined && { error: redactText(reader, error, { kind: 'error', name }) ?? '(hidden)' }),
+  })
 }

@@ -1,3 +1,4 @@
+import { refuseRisks } from '../../work/operator/risks.ts'
 import type { ItemResult } from '../model.ts'
 import type { PageRequest } from '../paging/scan.ts'
 
@@ -54,4 +55,9 @@ export function resultsOf(items: readonly Item[], changed: readonly string[]): I
           reason: 'the item has changed or was deleted since the action was planned',
         },
   )
+}
+
+export function skippedForRisks(id: string, risks: readonly string[]): ItemResult {
+  const { refusal: reason, ...about } = refuseRisks(risks)
+  return { id, outcome: 'skipped', reason, ...about }
 }

@@ -9,15 +9,16 @@ import { outboxOf } from '../../messaging/dead-letters/source.ts'
 import { wakeRelays } from '../../messaging/local-relays.ts'
 import { deleteFence, findFence } from '../../primitives/fence/stored-fences.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { findLogId, markFinished } from '../../two-phase/decision-log.ts'
 import { type MessageAddress, parseAddress } from '../input.ts'
 import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
-import { COUNT_MAX, type Context } from '../paging/reader.ts'
+import { COUNT_MAX, type Context, storeIn } from '../paging/reader.ts'
 import { readBlockers, TRANSACTION_OF_SESSION, WAITS_FOR_STANDBY } from '../queries/database.ts'
 import { listMessages, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
-import { type Item, resultsOf, type Targets } from './items.ts'
+import { type Item, resultsOf, skippedForRisks, type Targets } from './items.ts'
+import { findStranded, IS_OF_SAGA, risksOf, type TakenMessage, tellStranded } from './stranded-sagas.ts'
 
 /** Builds the targets of an action that changes one item at a time. `change` returns false to skip the item. */
 export function oneByOne(
@@ -39,12 +40,13 @@ export function failingMessages(
   { store, read }: Context,
   request: 'retry' | 'give-up',
   { ids, ...filter }: FailingMessageFilter,
+  acceptRisk = false,
 ): Targets {
   const show = (id: string) => {
     const address = parseAddress(id)
     return address && read((reader) => showMessage(reader, address))
   }
-  const { search, ...fields } = filter
+  const { search, match: _, ...fields } = filter
   async function find(): Promise<{ found: WaitingMessage[]; note: string | null }> {
     const found: WaitingMessage[] = []
     if (ids !== undefined && search === undefined) {
@@ -66,17 +68,37 @@ export function failingMessages(
     message.reason !== null &&
     message.request !== 'give-up' &&
     Object.entries(fields).every(([name, value]) => message[name as keyof typeof fields] === value)
-  return {
-    ...oneByOne(
-      async () => [],
-      (id) => {
-        const address = parseAddress(id) as MessageAddress
-        return (address[0] === 'parked' ? askConsumer : changeBlocked)(store, address, request)
+  const strandedBy = async (from: Store, some: readonly string[]) =>
+    findStranded(from, request === 'give-up' ? await readSagaHeaders(from, some) : [])
+  async function change(id: string): Promise<boolean> {
+    const address = parseAddress(id) as MessageAddress
+    const isChanged = await store.transaction(
+      async (tx) => {
+        const stranded = [...(await strandedBy(storeIn(tx), [id])).values()]
+        if (stranded.length > 0 && !acceptRisk) return false
+        if (!(await (address[0] === 'parked' ? askConsumer : changeBlocked)(tx, address, request)))
+          return false
+        await tellStranded(tx, stranded, 'given up')
+        return true
       },
-    ),
+      { isolation: 'read-committed' },
+    )
+    if (address[0] !== 'parked') wakeRelays(store, outboxOf(address[1]) ?? '')
+    return isChanged
+  }
+  return {
+    ...oneByOne(async () => [], change),
     async select() {
       const { found, note } = await find()
-      return { items: found.filter(applies).map(({ id }) => [id, '']), note }
+      const chosen = found.filter(applies).map(({ id }) => id)
+      const stranded = await strandedBy(store, chosen)
+      return {
+        items: chosen.filter((id) => acceptRisk || !stranded.has(id)).map((id) => [id, '']),
+        note,
+        ...(acceptRisk
+          ? { warnings: risksOf([...stranded.values()]) }
+          : { refused: [...stranded].map(([id, saga]) => skippedForRisks(id, risksOf([saga]))) }),
+      }
     },
     async labels(some) {
       const labels = new Map<string, string>()
@@ -89,17 +111,38 @@ export function failingMessages(
   }
 }
 
+/** Reads the headers of those of the failing messages that belong to a saga. */
+async function readSagaHeaders(store: Store, ids: readonly string[]): Promise<TakenMessage[]> {
+  const messages: TakenMessage[] = []
+  const addresses = ids.map((id) => ({ id, address: parseAddress(id) as MessageAddress }))
+  for (const [state, some] of Map.groupBy(addresses, ({ address }) => address[0])) {
+    const rows = await store.read<{ message_id: string; headers: string }>(sql`
+      select message_id, headers
+      from ${store.table(state === 'parked' ? 'inbox_parked' : 'outbox_parked')}
+      where ${store.dialect.isOneOf(
+        sql`message_id`,
+        'text',
+        some.map(({ address }) => address[5]),
+      )}
+        and ${IS_OF_SAGA}`)
+    const headers = new Map(rows.map((row) => [row.message_id, row.headers]))
+    for (const { id, address } of some)
+      messages.push({ id, source: address[1], headers: headers.get(address[5]) ?? null })
+  }
+  return messages
+}
+
 /**
  * Stores the operator's request for the consumer to carry out, because only the holder of a partition may
  * move its parked messages.
  */
 async function askConsumer(
-  store: Store,
+  tx: Transaction,
   [, scope, topic, , , id]: MessageAddress,
   request: string,
 ): Promise<boolean> {
-  const changed = await store.execute(sql`
-    update ${store.table('inbox_parked')}
+  const changed = await tx.execute(sql`
+    update ${tx.store.table('inbox_parked')}
     set request = ${request}
     where message_id = ${id}
       and scope = ${scope}
@@ -110,41 +153,35 @@ async function askConsumer(
 
 /** Locks the key queue before its message, as the relay does (relay/parking.ts). */
 async function changeBlocked(
-  store: Store,
+  tx: Transaction,
   [, source, , , place, id]: MessageAddress,
   request: string,
 ): Promise<boolean> {
+  const { store } = tx
   const name = outboxOf(source) ?? ''
   const row = sql`
     from ${store.table('outbox_parked')}
     where name = ${name}
       and sequence = ${BigInt(place)}
       and message_id = ${id}`
-  const isChanged = await store.transaction(
-    async (tx) => {
-      const isDue = await tx.execute(sql`
-        update ${store.table('outbox_key_queue')}
-        set due_at_ms = 1
-        where name = ${name}
-          and key_queue = (select key_queue ${row})`)
-      if (isDue === 0 || request === 'retry') return isDue === 1
-      const [found] = await tx.query<{ error: string | null }>(
-        sql`select error ${row}${store.dialect.forUpdate()}`,
-      )
-      if (found === undefined) return false
-      const { headline, group = '' } = parseError(found.error ?? '')
-      const copied = sql`
-        partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
-      await tx.execute(sql`
-        insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
-        select ${ascendingUuid(store.clock.now())}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
-      await tx.execute(sql`delete ${row}`)
-      return true
-    },
-    { isolation: 'read-committed' },
+  const isDue = await tx.execute(sql`
+    update ${store.table('outbox_key_queue')}
+    set due_at_ms = 1
+    where name = ${name}
+      and key_queue = (select key_queue ${row})`)
+  if (isDue === 0 || request === 'retry') return isDue === 1
+  const [found] = await tx.query<{ error: string | null }>(
+    sql`select error ${row}${store.dialect.forUpdate()}`,
   )
-  wakeRelays(store, name)
-  return isChanged
+  if (found === undefined) return false
+  const { headline, group = '' } = parseError(found.error ?? '')
+  const copied = sql`
+    partition_no, attempts, published_at_ms, message_id, topic, message_key, payload, headers, error`
+  await tx.execute(sql`
+    insert into ${store.table('dead_letter')} (id, source, reason, cause, ${copied})
+    select ${ascendingUuid(store.clock.now())}, ${source}, ${headline}, ${group}, ${copied} ${row}`)
+  await tx.execute(sql`delete ${row}`)
+  return true
 }
 
 /**

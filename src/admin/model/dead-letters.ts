@@ -1,6 +1,7 @@
 import type { Content, ErrorView } from './content.ts'
+import type { TextFilter } from './lists.ts'
 
-export interface DeadLetterViewFilter {
+export interface DeadLetterViewFilter extends TextFilter {
   /** Selects only these items. Default: any. */
   readonly ids?: readonly string[]
   /** `outbox/<name>` or `inbox/<group>`. Default: any. */
@@ -14,8 +15,8 @@ export interface DeadLetterViewFilter {
   /** The minimum age of the dead letter. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the message id, key, reason or payload. The other filters apply first, and only the
-   * newest 10,000 remaining rows are searched. Default: none.
+   * An id or a key, or a text to find in the message id, key, reason or payload. For a partial match, the other
+   * filters apply first, and only the newest 10,000 remaining rows are searched. Default: none.
    */
   readonly search?: string
 }

@@ -1,3 +1,5 @@
+import type { TextFilter } from './lists.ts'
+
 export interface LocksAndLeases {
   /** The held locks, longest held first. */
   readonly locks: readonly HeldLockView[] | null
@@ -10,12 +12,12 @@ export interface LocksAndLeases {
 }
 
 /** Selects lock holders. Without `name`, at most 10,000 held locks are searched. */
-export interface LockFilter {
+export interface LockFilter extends TextFilter {
   /** The name of the lock. Default: any. */
   readonly name?: string
   /** The name of the holder. Default: any. */
   readonly holder?: string
-  /** A substring of the lock name or the holder, in any case. Default: none. */
+  /** The name of a lock or of a holder, or a text to find in those. Default: none. */
   readonly search?: string
 }
 

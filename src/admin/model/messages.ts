@@ -1,5 +1,5 @@
 import type { Content, ErrorView } from './content.ts'
-import type { Count, Paging } from './lists.ts'
+import type { Count, Paging, TextFilter } from './lists.ts'
 
 export interface DeliveryOverview {
   readonly outboxes: readonly OutboxView[] | null
@@ -46,7 +46,7 @@ export interface ParkedView {
 export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
 
 /** Selects messages whose last attempt has failed, and which therefore block their key. */
-export interface FailingMessageFilter {
+export interface FailingMessageFilter extends TextFilter {
   /** Selects only these items. Default: any. */
   readonly ids?: readonly string[]
   /** `outbox/<name>` or `inbox/<group>`. Default: any. */
@@ -57,13 +57,13 @@ export interface FailingMessageFilter {
   readonly key?: string
   /** Default: both. */
   readonly state?: 'parked' | 'blocked'
-  /** A substring of the message id, key, error or payload. Default: none. */
+  /** A message id or a key, or a text to find in those, the error or the payload. Default: none. */
   readonly search?: string
 }
 
 /** Selects waiting messages, oldest first. Reads only about 10,000 messages: see ../queries/messages.ts. */
 export interface MessageQuery extends Paging {
-  readonly filter: {
+  readonly filter: TextFilter & {
     readonly state: MessageState
     /** `outbox/<name>` or `inbox/<group>`. Default: any. */
     readonly source?: string
@@ -71,7 +71,7 @@ export interface MessageQuery extends Paging {
     readonly topic?: string
     /** The key of the message. Default: any. */
     readonly key?: string
-    /** A substring of the message id, key, error or payload. Default: none. */
+    /** A message id or a key, or a text to find in those, the error or the payload. Default: none. */
     readonly search?: string
   }
 }

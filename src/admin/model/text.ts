@@ -4,6 +4,11 @@ export const TEXT_LENGTH_MAX = 1_000
 
 /** True if one of the texts contains `search`, ignoring case. */
 export function matchesSearch(search: string, ...texts: readonly (string | null)[]): boolean {
-  const needle = search.toLowerCase()
-  return texts.some((text) => text?.toLowerCase().includes(needle))
+  const needles = spellingsOf(search.toLowerCase())
+  return texts.some((text) => needles.some((needle) => text?.toLowerCase().includes(needle)))
+}
+
+/** Inputs and payloads are stored as JSON, in which quotes, backslashes and line breaks are escaped. */
+export function spellingsOf(search: string): string[] {
+  return [...new Set([search, JSON.stringify(search).slice(1, -1)])]
 }

@@ -1,7 +1,7 @@
 import type { WorkState, WorkWait } from '../../work/rows/states.ts'
 import type { Content, ErrorView } from './content.ts'
 import type { DeadLetterSummary } from './dead-letters.ts'
-import type { Count } from './lists.ts'
+import type { Count, TextFilter } from './lists.ts'
 
 export type { WorkState, WorkWait }
 
@@ -11,7 +11,7 @@ export type WorkType = 'job' | 'saga' | 'schedule'
 export type WorkAction =
   `work.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'abandon' | 'purge'}` | 'sagas.signal'
 
-export interface WorkSelection {
+export interface WorkSelection extends TextFilter {
   /** The ids of the items. Default: any. */
   readonly ids?: readonly string[]
   /** The name of the definition. Default: any. */
@@ -33,12 +33,21 @@ export interface WorkSelection {
   /** The minimum time since the start of the item. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the id, key, reason or input. The other filters apply first. Results come in three
-   * groups: exact matches of an id or key, then failed, stuck and retrying work, and then the rest. One page
+   * An id or a key, or a text to find in the id, key, reason or input. The other filters apply first. The
+   * results of a partial match come in three groups:
+   * exact matches of an id or key, then failed, stuck and retrying work, and then the rest. One page
    * searches at most 10,000 rows of each group, or 2,500 with `redact`, and its `next` cursor continues the
    * search. In the filter of an action, only the oldest rows are searched. Default: none.
    */
   readonly search?: string
+}
+
+/** The number of items that match a filter. */
+export interface WorkCounts {
+  /** The matches in each state, whatever the filter's `state`. */
+  readonly states: Readonly<Record<WorkState, Count>>
+  /** The matches that are stuck or have failed unexpectedly. */
+  readonly needsRepair: Count
 }
 
 export interface WorkGroup {

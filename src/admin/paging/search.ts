@@ -7,7 +7,7 @@
  * guess a secret from the results or the response time.
  */
 import { type Sql, sql } from '../../store/sql/sql.ts'
-import { matchesSearch } from '../model/text.ts'
+import { matchesSearch, spellingsOf } from '../model/text.ts'
 import type { Page } from '../model.ts'
 import { CONTENT_BYTES_MAX, redactText, TOO_LARGE, toContent } from './content.ts'
 import { allOf, type BoundedReader, bytewise } from './reader.ts'
@@ -246,9 +246,9 @@ function selectWindow(
   const lower = (value: Sql) => sql`lower(${bytewise(store, value)})`
   const content = sql`
     words || ' ' || headline || ' ' || case when ${isTooLarge} then '' else coalesce(body, '') end`
-  const isMatch = isHere
-    ? sql`1 = 0`
-    : sql`${find}(${lower(content)}, ${lower(sql`cast(${text} as text)`)}) > 0`
+  const contains = (needle: string) =>
+    sql`${find}(${lower(content)}, ${lower(sql`cast(${needle} as text)`)}) > 0`
+  const isMatch = isHere ? sql`1 = 0` : sql`(${sql.join(spellingsOf(text).map(contains), ' or ')})`
   const isEnd = sql`next_id is not null and (n = ${maxRows} or bytes > ${WINDOW_BYTES_MAX})`
   // `sized` numbers the rows and adds up their sizes, so that the WHERE clause can end the window.
   return sql`

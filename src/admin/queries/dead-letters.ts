@@ -3,7 +3,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { DeadLetterDetails, DeadLetterSummary, DeadLetterViewFilter, Page } from '../model.ts'
 import { limited, type MessageContent, messageContent, toErrorView, toReason } from '../paging/content.ts'
 import { findKeys } from '../paging/groups.ts'
-import { allOf, type BoundedReader, numberOrNull } from '../paging/reader.ts'
+import { allOf, type BoundedReader, COUNT_MAX, numberOrNull } from '../paging/reader.ts'
 import type { PageRequest, PositionedRow, Scan } from '../paging/scan.ts'
 import { readPage } from '../paging/search.ts'
 
@@ -69,11 +69,12 @@ export async function labelDeadLetters(
 /** Translates a filter into the index ranges that contain the matching dead letters. */
 export async function scanDeadLetters(
   reader: BoundedReader,
-  { cause, olderThanMs, search, ...fields }: DeadLetterViewFilter,
+  { cause, olderThanMs, search, match, ...fields }: DeadLetterViewFilter,
   condition?: Sql,
 ): Promise<Scan> {
   const { store, nowMs } = reader
-  const isNarrow = fields.ids !== undefined || fields.key !== undefined
+  const isExact = search !== undefined && match === 'exact'
+  const isNarrow = fields.ids !== undefined || fields.key !== undefined || isExact
   const lead = cause === undefined || isNarrow ? undefined : { column: 'cause', value: cause }
   const where = allOf(
     matching(store, fields),
@@ -88,14 +89,15 @@ export async function scanDeadLetters(
     from: store.table('dead_letter'),
     // `+ 0` disables the index on `failed_at_ms`, so that the planner looks up the ids by primary key.
     time: fields.ids === undefined ? 'failed_at_ms' : 'failed_at_ms + 0',
-    ranges:
-      found === undefined || found.hasMore
+    ranges: isExact
+      ? rangesOfText(reader, search).map((range) => allOf(range, where))
+      : found === undefined || found.hasMore
         ? [where]
         : found.keys.map((key) => sql`${sql.raw(column)} = ${key[column]} and ${where}`),
     lead,
     untilMs: olderThanMs === undefined ? undefined : nowMs - olderThanMs,
     search:
-      search === undefined
+      search === undefined || isExact
         ? undefined
         : {
             text: search,
@@ -106,6 +108,20 @@ export async function scanDeadLetters(
             name: 'topic',
           },
   }
+}
+
+/**
+ * Returns the conditions that together match the dead letters with this key, id or message id. Message ids have no
+ * index, so only a limited number of rows is searched for them.
+ */
+function rangesOfText({ store }: BoundedReader, text: string): Sql[] {
+  const ids = sql`
+    select id
+    from (select id, message_id from ${store.table('dead_letter')} limit ${COUNT_MAX}) as searched
+    where message_id = ${text}
+    union all
+    select ${text}`
+  return [matching(store, { key: text }), sql`id in (${ids}) and coalesce(message_key, '') <> ${text}`]
 }
 
 export function toDeadLetterSummary(reader: BoundedReader, row: SummaryRow): DeadLetterSummary {

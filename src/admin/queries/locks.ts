@@ -60,16 +60,24 @@ export async function listLocks(
 }
 
 /** Returns the matching lock holders, grouped by lock. */
-export async function selectHolders(context: Context, { name, holder, search = '' }: LockFilter) {
+export async function selectHolders(context: Context, { name, holder, search = '', match }: LockFilter) {
   const { locks: held, note } =
     name === undefined
       ? await listLocks(context, search, COUNT_MAX)
       : { locks: await readNamed(context, name), note: null }
+  const namesOf = (lock: { name: string; holders: readonly { holder: string }[] }) => [
+    lock.name,
+    ...lock.holders.map((entry) => entry.holder),
+  ]
+  const isExact =
+    search !== '' &&
+    (match === undefined ? held?.some((lock) => namesOf(lock).includes(search)) : match === 'exact')
+  const matches = (...names: string[]) => (isExact ? names.includes(search) : matchesSearch(search, ...names))
   const locks = (held ?? []).map((lock) => ({
     name: lock.name,
     holders: lock.holders
       .map((entry) => entry.holder)
-      .filter((one) => one === (holder ?? one) && matchesSearch(search, lock.name, one)),
+      .filter((one) => one === (holder ?? one) && matches(lock.name, one)),
   }))
   return {
     locks: locks.filter(({ holders }) => holders.length > 0),

@@ -58,7 +58,8 @@ export async function listMessages(
   request: PageRequest,
 ): Promise<Page<WaitingMessage>> {
   const { store, maxCount } = reader
-  const { state, source, topic, key, search } = filter
+  const { state, source, topic, key } = filter
+  const [exact, search] = filter.match === 'exact' ? [filter.search] : [undefined, filter.search]
   const all = await findHeads(reader, filter)
   const heads = all.slice(0, RANGES_MAX)
   const first = (limit: number) =>
@@ -71,6 +72,7 @@ export async function listMessages(
     source !== undefined && sql`source = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
     key !== undefined && sql`message_key = ${key}`,
+    exact !== undefined && sql`(message_key = ${exact} or message_id = ${exact})`,
   )
   // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
   const id = bytewise(
@@ -286,7 +288,7 @@ async function describe(
     request: row.request,
     why:
       !IN_OUTBOX.includes(state) && paused.includes(scopeOfSource(row.source, row.topic))
-        ? `An operator has paused the consumer "${row.source}".`
+        ? `An operator has paused the consumer "${row.source}".${row.error === null ? '' : ` The handler had failed: ${reasonOf(row)}`}`
         : explainMessageState(
             state,
             { ...row, error: reasonOf(row) },

@@ -122,7 +122,10 @@ function actionsOf(
     'work.compensate': isOpen('work.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
     'sagas.signal':
-      isForward(state) && type === 'saga' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
+      isForward(state) &&
+      type === 'saga' &&
+      !cancelRequested &&
+      (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'work.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
     'work.abandon': endedAtMs === null,
     'work.purge': endedAtMs !== null,

@@ -6,7 +6,17 @@ import { currentState, currentWait, statesOf } from '../../work/rows/current-sta
 import { scopeOf } from '../../work/rows/rows.ts'
 import { WORK_STATES } from '../../work/rows/states.ts'
 import { NOUNS } from '../model/kinds.ts'
-import type { ListedWork, Page, Warning, WorkGroup, WorkSelection, WorkState, WorkSummary } from '../model.ts'
+import type {
+  Count,
+  ListedWork,
+  Page,
+  Warning,
+  WorkCounts,
+  WorkGroup,
+  WorkSelection,
+  WorkState,
+  WorkSummary,
+} from '../model.ts'
 import { headlineSql, limited, toContent } from '../paging/content.ts'
 import { findKeys } from '../paging/groups.ts'
 import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
@@ -49,6 +59,14 @@ export async function findWorkIds(
   request: PageRequest,
 ): Promise<Page<{ readonly id: string }>> {
   return readPage(reader, await scanList(reader, filter), sql`name`, request)
+}
+
+export async function countMatches(reader: BoundedReader, filter: WorkSelection): Promise<WorkCounts> {
+  const count = async (more: WorkSelection) =>
+    (await findWorkIds(reader, { ...filter, ...more }, { limit: 1 })).total
+  const states = {} as Record<WorkState, Count>
+  for (const state of WORK_STATES) states[state] = await count({ state })
+  return { states, needsRepair: await count({ needsRepair: true }) }
 }
 
 /**
@@ -173,10 +191,10 @@ function isListed(reader: BoundedReader, filter: WorkSelection): Sql {
   return allOf(isSelected(reader, filter), isOld)
 }
 
-/** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
+/** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and a partial `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { ids, name, types, key, state, cause, needsRepair, waitsFor }: WorkSelection,
+  { ids, name, types, key, state, cause, needsRepair, waitsFor, search, match }: WorkSelection,
   states?: readonly WorkState[],
 ): Sql {
   return allOf(
@@ -184,6 +202,7 @@ export function isSelected(
     name !== undefined && sql`name = ${name}`,
     types && store.dialect.isOneOf(TYPE, 'text', types),
     key !== undefined && sql`(${sql.join(rangesOfKey(key), ' or ')})`,
+    search !== undefined && match === 'exact' && sql`(${sql.join(rangesOfText(search), ' or ')})`,
     state && sql`${currentState(store)} = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
     needsRepair && sql`cause is not null`,
@@ -203,19 +222,29 @@ function rangesOfKey(key: string): Sql[] {
   ]
 }
 
+/** Returns the conditions that together match the items with this id or key. */
+function rangesOfText(text: string): Sql[] {
+  return [sql`id = ${text}`, ...rangesOfKey(text).map((range) => sql`(${range} and id <> ${text})`)]
+}
+
 export async function scanWork(
   reader: BoundedReader,
   filter: WorkSelection,
   states?: readonly WorkState[],
 ): Promise<Scan> {
-  const { olderThanMs, search, ids } = filter
-  return {
+  const { search, match, ...fields } = filter
+  const { olderThanMs, ids } = fields
+  const selected = isSelected(reader, fields, states)
+  const scan = {
     from: reader.store.table('work'),
     time: 'started_at_ms',
-    ranges: (ids === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
-      isSelected(reader, filter, states),
-    ],
     untilMs: olderThanMs === undefined ? undefined : reader.nowMs - olderThanMs,
+  }
+  const exact = search === undefined ? [] : rangesOfText(search).map((range) => allOf(range, selected))
+  if (search !== undefined && match === 'exact') return { ...scan, ranges: exact }
+  return {
+    ...scan,
+    ranges: (ids === undefined ? await findRanges(reader, fields, states) : undefined) ?? [selected],
     search:
       search === undefined
         ? undefined
@@ -223,10 +252,7 @@ export async function scanWork(
             text: search,
             plain: ['id', 'work_key', 'dedup_key', 'waits'],
             keys: ['id', 'work_key', 'dedup_key'],
-            exact: [
-              sql`id = ${search}`,
-              ...rangesOfKey(search).map((range) => sql`${range} and id <> ${search}`),
-            ].map((range) => allOf(range, isSelected(reader, filter, states))),
+            exact,
             error: shownError(reader),
             errorColumns: ['incarnation', 'phase', 'begun', 'reason'],
             kind: 'input',

@@ -243,7 +243,8 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
     case 'stuck':
       return recorded
   }
-  if (Number(row.is_paused) === 1) return `an operator has paused the ${NOUNS[type]}s named "${name}"`
+  if (Number(row.is_paused) === 1)
+    return `an operator has paused the ${NOUNS[type]}s named "${name}"${Number(row.is_cancelled) === 1 ? ', so its cancellation waits' : ''}`
   if (row.waits_for === 'code') {
     const causes = waitsOf(row.waits)[0]?.isInputRefused
       ? ''

@@ -6,7 +6,7 @@ import { printCauses } from '../error-text.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
-import { changeCommand, DRY_RUN, withAdmin } from '../with-admin.ts'
+import { ACCEPT_RISK, changeCommand, DRY_RUN, withAdmin } from '../with-admin.ts'
 
 const FILTERS: Readonly<Record<string, OptionSpec>> = {
   source: {
@@ -83,6 +83,7 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
       ...STORE_OPTIONS,
       ...FILTERS,
       all: { type: 'boolean', summary: 'select all failing messages; required if you pass no filter' },
+      ...(verb === 'give-up' && { 'accept-risk': ACCEPT_RISK }),
       'dry-run': DRY_RUN,
     },
     examples: [

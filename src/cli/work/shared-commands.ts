@@ -5,6 +5,7 @@ import type { WorkSelection } from '../../admin/model/work-items.ts'
 import { type BoundedReader, exactReader } from '../../admin/paging/reader.ts'
 import { readWorkDetails } from '../../admin/queries/work-details.ts'
 import { countWork, listWork, listWorkById, searchAllWork } from '../../admin/queries/work-list.ts'
+import { withMatch } from '../../admin/search/exact-match.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { printable } from '../../core/text/printable.ts'
 import { usageError } from '../cli-error.ts'
@@ -12,7 +13,7 @@ import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } 
 import { printCauses } from '../error-text.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { readLimit } from '../whole-number.ts'
-import { describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
+import { describeChange, describeDetails, runAs, withAdmin, withRemedy } from '../with-admin.ts'
 import {
   bulkOptions,
   changeWork,
@@ -38,7 +39,12 @@ export function listCommand(noun: Noun, examples: Command['examples']): Command 
       search: {
         type: 'string',
         value: 'TEXT',
-        summary: `find TEXT in the id, key, error or input of all ${noun}s`,
+        summary: `select the ${noun}s with this id or key; if there is none, find TEXT in ids, keys, errors and inputs`,
+      },
+      match: {
+        type: 'string',
+        value: 'HOW',
+        summary: 'exact or partial, to choose how --search compares TEXT',
       },
       limit: { type: 'string', value: 'N', summary: `show at most N ${noun}s; default 50` },
     },
@@ -47,12 +53,21 @@ export function listCommand(noun: Noun, examples: Command['examples']): Command 
       const filter = readWorkFilter(invocation, noun)
       const search = textValue(invocation, 'search')
       if (search === '') throw usageError('--search needs a value')
+      const match = textValue(invocation, 'match')
+      if (match !== undefined && match !== 'exact' && match !== 'partial')
+        throw usageError('--match must be exact or partial')
+      if (match !== undefined && search === undefined) throw usageError('--match needs --search')
       const limit = readLimit(invocation, 50)
       return withStore(invocation, async ({ store }) => {
         const reader = await exactReader(store)
-        const { work, groups, note } = await (search === undefined ? readList : readMatches)(
+        const chosen = await withMatch(reader, 'work', {
+          ...filter,
+          ...(search && { search }),
+          ...(match && { match }),
+        } as WorkSelection)
+        const { work, groups, note } = await (chosen.match === 'partial' ? readMatches : readList)(
           reader,
-          { ...filter, ...(search && { search }) },
+          chosen,
           limit,
         )
         const head = [printWorkCounts(groups, noun), ...(note === null ? [] : [note])]
@@ -70,7 +85,10 @@ async function readList(reader: BoundedReader, filter: WorkSelection, limit: num
   return {
     work: await listWork(reader, filter, limit),
     groups: await countWork(reader, filter),
-    note: null,
+    note:
+      filter.search === undefined
+        ? null
+        : 'Only this id or key was selected. To find all that contain it, pass --match partial.',
   }
 }
 
@@ -96,11 +114,11 @@ export function purgeWork(invocation: Invocation, noun: Noun): Promise<Report> {
   return withAdmin(invocation, async (admin, store) => {
     await findSelected(store, 'work.purge', filter, noun)
     const dryRun = hasFlag(invocation, 'dry-run')
-    const { ids, unlisted = 0 } = await changeWork(invocation, admin, { action: 'work.purge' }, filter)
-    const count = ids.length + unlisted
+    const report = await changeWork(invocation, admin, { action: 'work.purge' }, filter)
+    const count = report.ids.length + (report.unlisted ?? 0)
     return {
       exitCode: EXIT.ok,
-      text: [describeChange(invocation, 'removed', count, noun)],
+      text: [describeChange(invocation, 'removed', count, noun), ...describeDetails(report)],
       data: { count, dryRun },
     }
   })
@@ -121,7 +139,7 @@ export function actOnOneItem(
       skipped: [refused],
     } = await runAs(invocation, admin, { ...request, filter } as ActionRequest, true)
     if (refused !== undefined)
-      throw new HoldfastError('WORK_STATE', { reason: `${noun} "${id}" ${refused.reason}` })
+      throw new HoldfastError('WORK_STATE', { reason: `${noun} "${id}" ${withRemedy(refused)}` })
     if (hasFlag(invocation, 'dry-run'))
       return {
         exitCode: EXIT.ok,

@@ -1,17 +1,19 @@
 /**
  * A *risk* is a harm that an action can do beyond its purpose, such as a retry that overwrites a newer result.
- * Every action refuses an item with a risk, until the operator passes `acceptRisk`.
+ * Every action refuses an item with a risk, until the operator passes `acceptRisk`. The refusal only describes the
+ * risks, because the studio and the command line each have their own way to accept them.
  */
 
 export interface RiskRefusal {
   readonly refusal: string
   readonly isRisk: true
+  readonly risks: readonly string[]
 }
 
 const NAMED_MAX = 10
 
-export function refuseRisks(risks: readonly string[]): RiskRefusal {
-  const named = risks.slice(0, NAMED_MAX)
-  if (risks.length > NAMED_MAX) named.push(`${risks.length - NAMED_MAX} more`)
-  return { refusal: `${named.join('; ')}; if you accept that, pass --accept-risk`, isRisk: true }
+export function refuseRisks(all: readonly string[]): RiskRefusal {
+  const risks = all.slice(0, NAMED_MAX)
+  if (all.length > NAMED_MAX) risks.push(`${all.length - NAMED_MAX} more`)
+  return { refusal: risks.join('; '), isRisk: true, risks }
 }
