@@ -2,13 +2,17 @@
  * Incidents in Chromium. Each starts on the first page, reads the cause, and ends with the work done.
  * @module-tag slow
  */
+import { randomUUID } from 'node:crypto'
 import { createServer } from 'node:http'
 import { createStudio } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'
+import { rabbitmqBroker } from 'holdfast/rabbitmq'
 import pg from 'pg'
 import type { Browser } from 'playwright-core'
+import { Connection } from 'rabbitmq-client'
 import { beforeAll, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
+import { describeWith, rabbitmqServer } from '#support/servers'
 import { freshShop, record } from '../api/messages/shop.ts'
 import { launchChromium } from './chromium.ts'
 import { listen } from './http.ts'
@@ -191,4 +195,22 @@ it('the studio finds and releases a hung lock among 12,000 lock names that are n
   await act('Release', 'Release 1 lock')
   await settled
   expect(await shop.effects()).toEqual(['settled'])
+})
+
+describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
+  it('the studio shows a message that no queue receives, and retries it', async () => {
+    const broker = () => rabbitmqBroker(() => new Connection(url), { createTopics: true })
+    const shop = await freshShop('postgres', { broker })
+    const { hf, effects } = shop
+    const topic = hf.topic(randomUUID(), { events: { placed: z.string() }, key: String })
+    await topic.publish(hf, 'placed', 'ada')
+    await hf.worker([]).start()
+
+    const { page, see, act } = await openStudio(shop)
+    await page.goto(new URL('#/outbox?state=blocked', page.url()).href)
+    await see('The broker rejected the message')
+    await act('Retry all failing messages now', 'Retry 1 message now')
+    await hf.worker([topic.consumer('kitchen', { placed: record })]).start()
+    await expect.poll(effects).toEqual(['ada'])
+  })
 })

@@ -3,18 +3,20 @@
  * action which cannot apply says why. Each test has its own SQLite file.
  */
 import express from 'express'
-import { sql } from 'holdfast'
+import { defineSagaReplies, sagaHandler, sql } from 'holdfast'
 import { createAdmin, createStudio, type StudioOptions } from 'holdfast/admin'
-import { createLocks } from 'holdfast/lock'
+import { createLocks, fence } from 'holdfast/lock'
+import { createShards } from 'holdfast/shards'
 import { memoryBroker } from 'holdfast/testing'
 import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
+import { z } from 'zod'
 import { DISTANT_CRON } from '#support/time/distant-cron'
 import { ANN } from '../admin/scene.ts'
 import { freshShop, openShop, record } from '../api/messages/shop.ts'
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
-import { listen } from './http.ts'
+import { listen, proxyTo } from './http.ts'
 
 const HOUR_MS = 3_600_000
 const AN_HOUR = { retry: { initialDelayMs: HOUR_MS, maxDelayMs: HOUR_MS } }
@@ -102,7 +104,89 @@ async function startOrders(...steps: string[]): Promise<void> {
   await hf.worker([order]).drain()
 }
 
+const dialog = () => page.getByRole('dialog')
+
+/** Makes a dead letter for each key. */
+async function bury(...keys: string[]): Promise<void> {
+  const { hf, orders } = shop
+  for (const id of keys) await orders.publish(hf, 'placed', { id, n: 1 })
+  await hf.worker([orders.consumer('kitchen', { placed: () => fail('no such dish') })]).drain()
+}
+
+async function filterBy(text: string): Promise<void> {
+  await page.getByLabel(/^Filter by/).fill(text)
+  await page.keyboard.press('Enter')
+}
+
 describe('an action applies to what the page shows', () => {
+  it('purges only the key that was typed, and does not turn to similar keys afterwards', async () => {
+    await bury('order-46', 'order-460', 'order-461')
+    await open('dead-letters')
+    await filterBy('order-46')
+    await page.waitForURL(/match=exact/)
+    await see('All 1 that match')
+    await act('Purge', 'Purge 1 dead letter')
+    await see('No dead letters match')
+    await link('Show all that contain it').click()
+    await see('All 2 that match')
+    await page
+      .getByRole('row', { name: /order-461/ })
+      .getByRole('link', { name: 'This key' })
+      .click()
+    await see('key: order-461')
+    await see('All 1 that match')
+  })
+
+  it('retries only the parked message with the key that was typed, and keeps filters in the tabs', async () => {
+    await park('order-1', 'order-10', 'order-11')
+    await open('outbox?state=parked&topic=orders')
+    await filterBy('order-1')
+    await page.waitForURL(/match=exact/)
+    await act('Retry all failing messages now', 'Retry 1 message now')
+    await page.locator('.tabs').getByRole('link', { name: 'Queued' }).click()
+    await page.waitForURL(/state=queued&topic=orders&search=order-1&match=exact/)
+  })
+
+  it('offers the actions of all matches, although the page shows only completed jobs', async () => {
+    await startMails(...Array.from({ length: 7 }, (_, i) => `failed-${i}`))
+    await startMails(...Array.from({ length: 210 }, (_, i) => `done-${i}`))
+    for (const [index, route] of ['work?name=mail', 'work?olderThanMs=1'].entries()) {
+      await (index === 0 ? open(route) : go(route))
+      for (const tab of ['Completed 210', 'Failed 7']) await link(tab).waitFor()
+      await button('Retry').click()
+      await see('This applies to 7 jobs')
+      await button('Close').click()
+      await button('Purge').click()
+      await see('includes 7 that failed')
+      await button('Close').click()
+    }
+  })
+
+  it('keeps the selection while the operator looks at a row', async () => {
+    await startMails('later-1', 'later-2')
+    await open('work?name=mail')
+    await page.getByLabel('Select later-1').check()
+    await link('later-1').click()
+    await see('No attempts recorded')
+    await page.goBack()
+    await see('1 selected')
+  })
+
+  it('releases only the lock that was named, and spares a holder that has arrived since the count', async () => {
+    await using locks = createLocks(shop.hf)
+    const first = await locks.acquire('import-1', { ttlMs: 900_000 })
+    await locks.acquire('import-10', { ttlMs: 900_000 })
+    await open('locks?search=import-1')
+    await page.waitForURL(/match=exact/)
+    await button('Release all that match').click()
+    await button('Release 1 lock').waitFor()
+    await first.release()
+    await locks.acquire('import-1', { ttlMs: 900_000 })
+    await button('Release 1 lock').click()
+    await see('1 skipped')
+    expect((await createAdmin(shop.hf).locks()).locks).toHaveLength(2)
+  })
+
   it('retries only the failing messages that match the filter', async () => {
     await park('ada', 'bob', 'eve')
     await open('outbox?state=parked&search="bob"')
@@ -146,7 +230,97 @@ describe('an action applies to what the page shows', () => {
   })
 })
 
+describe("a risk is explained in the studio's words", () => {
+  it('lists each risk of an abandonment, with the box that accepts them', async () => {
+    await startOrders('ship')
+    await open('work?id=order-ship')
+    await button('Abandon').click()
+    await dialog()
+      .getByRole('listitem')
+      .getByText(/^"charge" is not compensated/)
+      .waitFor()
+    expect(await dialog().innerText()).not.toMatch(/--|applies to 0|Not possible/)
+    await page.getByLabel('I accept the risk').check()
+    await button('Abandon 1 saga').click()
+    await see('1 done')
+  })
+
+  it('names no option of the command line if a step must be chosen', async () => {
+    const refund = shop.hf.saga('refund', (s) => s.step('pay', () => {}))
+    await refund.start(shop.hf, undefined, { id: 'refund-1' })
+    await shop.hf.worker([refund]).drain()
+    await open('work?id=refund-1')
+    await button('Retry').click()
+    await see('Choose a step above')
+    expect(await dialog().innerText()).not.toContain('--')
+  })
+
+  it("asks for consent before it purges a saga's command, and then shows that the saga needs repair", async () => {
+    const { hf } = shop
+    const shipping = hf.topic('shipping', { events: { ship: z.string() }, key: String })
+    const replies = defineSagaReplies(hf, 'replies')
+    const order = hf.saga('order', async (s) => {
+      const paid = await s.pivot('charge', () => {})
+      await paid.message('ship', shipping, 'ship', s.sagaId, { reply: { on: replies } })
+    })
+    await order.start(hf, undefined, { id: 'order-7' })
+    const ship = sagaHandler(hf, () => fail('the carrier is down'))
+    await hf.worker([order, replies, shipping.consumer('carrier', { ship })]).drain()
+    await open('dead-letters?topic=shipping')
+    await button('Purge').click()
+    await dialog().getByText('shipping: order-7').waitFor()
+    await see('The saga "order-7" waits for the reply to "ship"')
+    await page.getByLabel('I accept the risk').check()
+    await button('Purge 1 dead letter').click()
+    await see('Finished:')
+    await hf.worker([order]).drain()
+    await go('overview')
+    await link('Needs repair 1').click()
+    await link('order-7').click()
+    await page.getByRole('heading', { name: /an operator has purged its command/ }).waitFor()
+  })
+})
+
 describe('a page shows the true state', () => {
+  it('shows that the cancellation of a paused saga is only requested', async () => {
+    const { hf } = shop
+    const refund = hf.saga('refund', (s) => s.receive('approval'))
+    await refund.start(hf, undefined, { id: 'refund-1' })
+    await hf.worker([refund]).drain()
+    await createAdmin(hf).run({ action: 'workers.pause', filter: { name: 'refund' } }, ANN)
+    await open('work?id=refund-1')
+    await button('Cancel').click()
+    await button('Cancel 1 saga').click()
+    await see('1 requested')
+    await button('Close').click()
+    await see('Cancellation requested')
+    expect(await buttons()).toEqual(['Abandon'])
+  })
+
+  it("shows a group's error in the audit log, and a parked message's error while its consumer is paused", async () => {
+    await startMails('failed-1')
+    await park('ada')
+    await createAdmin(shop.hf).run({ action: 'workers.pause', filter: { name: 'kitchen' } }, ANN)
+    await open('overview')
+    await act('Retry all', 'Retry 1 job')
+    await go('audit')
+    await see('name: mail, cause: the mailbox is full')
+    await go('outbox?state=parked')
+    await see(/has paused the consumer.*SyntaxError/)
+  })
+
+  it('says how often a search is updated, selects its text for the next one, and has large links on a phone', async () => {
+    await page.setViewportSize({ width: 390, height: 800 })
+    await open('search?text=ada')
+    await see('Every 15 s')
+    await page.keyboard.press('/')
+    await page.keyboard.type('bob')
+    expect(await page.getByLabel('Find a job').inputValue()).toBe('bob')
+    expect(
+      (await page.getByRole('navigation').getByRole('link').first().boundingBox())?.height,
+    ).toBeGreaterThanOrEqual(44)
+  })
+
   it('has one pause for a schedule, on every page', async () => {
     const { hf } = shop
     await hf.worker([hf.cron('sweep', DISTANT_CRON, () => {})]).drain()
@@ -321,7 +495,8 @@ describe('the surroundings of the studio', () => {
     await link('ada').click()
     await see('the key is revoked')
     await act('Move to dead letters', 'Move 1 message to dead letters')
-    await see('This message is no longer waiting here')
+    await link('the dead letters of “ada”').click()
+    await see('1 of 1 dead letter')
     expect((await admin.deadLetters())?.items).toMatchObject([{ key: 'ada', reason: 'the key is revoked' }])
   })
 
@@ -350,6 +525,46 @@ describe('the surroundings of the studio', () => {
     await link('ada').click()
     await see('Hidden by your application')
     expect(await main()).not.toMatch(/"n"|position 1/)
+  })
+
+  it('acts in the store that the operator has opened, behind a proxy', async () => {
+    const other = await freshShop('sqlite')
+    const stores = { home: shop.hf, other: other.hf }
+    const shards = createShards({ stores, home: 'home', storeOf: () => 'other' }, () => ({ work: [] }))
+    for (const { hf } of [shop, other]) await hf.job('mail', () => {}).start(hf, undefined, { id: 'mail-1' })
+    using server = await listen(createStudio(shards, { authorize: () => 'ada' }))
+    using proxy = await listen(proxyTo(server.url))
+    await page.goto(`${proxy.url}/ops#/search?text=mail-1`)
+    await link('other').click()
+    await see('Store other')
+    await link('mail-1').click()
+    await act('Cancel', 'Cancel 1 job')
+    const states = [shop, other].map(async ({ hf }) => (await createAdmin(hf).workItem('mail-1'))?.state)
+    expect(await Promise.all(states)).toEqual(['queued', 'cancelled'])
+  })
+
+  it('resets only the fence that was named', async () => {
+    const present = (resource: string, token: bigint) =>
+      shop.hf.transaction((tx) => fence(shop.hf, tx, { resource, token, holder: 'h' }))
+    for (const resource of ['pay-1', 'pay-10']) await present(resource, 99n)
+    await open('locks?search=pay-1')
+    await page.waitForURL(/match=exact/)
+    await act('Reset', 'Reset 1 fence')
+    await present('pay-1', 1n)
+    await expect(present('pay-10', 1n)).rejects.toMatchObject({ code: 'STALE_FENCE' })
+  })
+
+  it('renames a consumer, which then continues with its parked message', async () => {
+    const { hf, orders, effects } = shop
+    await park('ada')
+    await open('overview')
+    await link('kitchen').click()
+    await button('Rename').click()
+    await page.getByLabel('New name').fill('galley')
+    await act('Continue', 'Rename 1 consumer')
+    await createAdmin(hf).run({ action: 'messages.retry', filter: { all: true } }, ANN)
+    await hf.worker([orders.consumer('galley', { placed: (tx, { id }) => record(tx, id) })]).drain()
+    expect(await effects()).toEqual(['ada'])
   })
 
   it("follows the application's login and its permissions", async () => {

@@ -12,7 +12,7 @@ import { Empty } from './parts/states.tsx'
 import { switchTheme } from './preferences.ts'
 import { type AppRoute, href, useRoute } from './route.ts'
 import { isUsed, SECTIONS, setUses, titleOf } from './sections.ts'
-import { type Read, useRead } from './use-read.ts'
+import { pollIntervalOf, type Read, SEARCH_POLL_MS, useRead } from './use-read.ts'
 import { AuditScreen } from './views/audit.tsx'
 import { DeadLetterScreen } from './views/dead-letter.tsx'
 import { DeadLettersScreen } from './views/dead-letters.tsx'
@@ -74,9 +74,9 @@ export function App() {
           {access.value?.allowed.length === 0 && <Badge>Read-only</Badge>}
           <span
             class={`live ${overview.failure ? 'warn' : 'good'}`}
-            title={`The page updates every few seconds. Views of large tables update every ${LARGE_FRESH_MS / 1_000} seconds.`}
+            title={`The page updates every few seconds. Searches update every ${SEARCH_POLL_MS / 1_000} seconds. Views of large tables update every ${LARGE_FRESH_MS / 1_000} seconds.`}
           >
-            {overview.failure ? 'Offline' : describeUpdates(overview.value)}
+            {overview.failure ? 'Offline' : describeUpdates(route, overview.value)}
           </span>
           <button
             type="button"
@@ -162,6 +162,8 @@ function NoPermission() {
   )
 }
 
-function describeUpdates(figures: unknown = null): string {
-  return hasCappedCount(JSON.stringify(figures)) ? `Every ${LARGE_FRESH_MS / 1_000} s` : 'Live'
+function describeUpdates({ view, params }: AppRoute, figures: unknown = null): string {
+  if (hasCappedCount(JSON.stringify(figures))) return `Every ${LARGE_FRESH_MS / 1_000} s`
+  const isSearch = view === 'search' || (view !== 'locks' && pollIntervalOf(params) === SEARCH_POLL_MS)
+  return isSearch ? `Every ${SEARCH_POLL_MS / 1_000} s` : 'Live'
 }

@@ -54,7 +54,7 @@ export function Keyboard() {
 function listen(showHelp: () => void): () => void {
   const shortcuts: Record<string, () => void> = {
     '?': showHelp,
-    '/': () => document.querySelector<HTMLElement>('.top input')?.focus(),
+    '/': focusSearch,
     j: () => moveFocus(1),
     k: () => moveFocus(-1),
     x: () => document.activeElement?.closest('tr')?.querySelector('input')?.click(),
@@ -78,6 +78,12 @@ function listen(showHelp: () => void): () => void {
   }
   addEventListener('keydown', onKey)
   return () => removeEventListener('keydown', onKey)
+}
+
+function focusSearch(): void {
+  const input = document.querySelector<HTMLInputElement>('.top input')
+  input?.focus()
+  input?.select()
 }
 
 function moveFocus(step: number): void {

@@ -29,6 +29,7 @@ export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & 
   const { olderThanMs, needsRepair, ...texts } = pick(params, names)
   const filter = {
     ...texts,
+    ...(texts.search && pick(params, ['match'])),
     ...(olderThanMs && { olderThanMs: Number(olderThanMs) }),
     ...(needsRepair && { needsRepair: true }),
   } as Filter

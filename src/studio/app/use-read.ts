@@ -15,6 +15,18 @@ type ReadValue<Name extends keyof StudioReads> = Awaited<ReturnType<StudioReads[
 const POLL_MS = 3_000
 /** Searches are polled less often, because they read many rows. */
 export const SEARCH_POLL_MS = 15_000
+
+/** Returns how often a list with this filter is read. An exact match uses an index, like a list without a search. */
+export function pollIntervalOf({
+  search,
+  match,
+}: {
+  readonly search?: string | undefined
+  readonly match?: string | undefined
+}): number {
+  return search && match !== 'exact' ? SEARCH_POLL_MS : POLL_MS
+}
+
 const REFRESH = 'holdfast:refresh'
 
 /** Repeats all reads of the page immediately. */
@@ -22,15 +34,15 @@ export function refresh(): void {
   document.dispatchEvent(new Event(REFRESH))
 }
 
-/** Polls a read while the tab is visible. */
+/** Polls a read while the tab is visible. Without a name, it reads nothing. */
 export function useRead<Name extends keyof StudioReads>(
-  name: Name,
+  name: Name | undefined,
   input?: Parameters<StudioReads[Name]>[0],
   pollIntervalMs = POLL_MS,
   store?: string,
 ): Read<ReadValue<Name>> {
   const query = {
-    read: name,
+    read: name ?? '',
     ...(store && { store }),
     ...(input !== undefined && { input: JSON.stringify(input) }),
   }
@@ -38,6 +50,7 @@ export function useRead<Name extends keyof StudioReads>(
   const [state, setState] = useState<Read<ReadValue<Name>> & { key?: string }>({})
 
   useEffect(() => {
+    if (name === undefined) return
     const mounted = new AbortController()
     let timer: number | undefined
     let latest = 0

@@ -11,6 +11,7 @@ import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { FilterValue, nameOfFilter } from '../parts/filter-value.tsx'
 import { ActionProgress } from './progress.tsx'
+import { Remarks, Risks } from './refusals.tsx'
 import { RepeatChoice, RiskChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
 import { wordsOf } from './words.ts'
 
@@ -130,6 +131,8 @@ function ConfirmationStep({
   // The names of the calls that may repeat are kept while the action is planned again, so that no checkbox
   // moves under the operator's pointer.
   const [repeats, setRepeats] = useState<readonly string[]>([])
+  // So are the risks, which a plan no longer lists once they are accepted.
+  const [risky, setRisky] = useState<ActionPlan['refused']>(undefined)
   useEffect(() => {
     let isCurrent = true
     setResult(undefined)
@@ -138,6 +141,8 @@ function ConfirmationStep({
       setResult(planned)
       const asked = planned.failure ? undefined : repeatsOf(intent, planned.value)
       if (asked !== undefined) setRepeats(asked)
+      const refused = planned.failure ? undefined : planned.value.refused
+      if (!choice.acceptRisk) setRisky(refused?.risky ? refused : undefined)
     })
     return () => {
       isCurrent = false
@@ -154,13 +159,15 @@ function ConfirmationStep({
     <>
       <StepChoice action={action} steps={steps} choice={choice} onChange={chooseStep} />
       <RepeatChoice repeats={repeats} choice={choice} onChange={setChoice} />
+      {risky && <Risks refused={risky} noun={noun} />}
+      {risky && <RiskChoice choice={choice} onChange={setChoice} />}
       {!result && <p role="status">Counting…</p>}
       {result?.failure && (
         <p class="notice bad" role="alert">
           {capitalized(result.failure.message)}. Nothing was changed.
         </p>
       )}
-      {plan && (
+      {plan && (plan.count.value > 0 || !plan.refused) && (
         <p role="status">
           This applies to <b>{formatCounted(plan.count, noun)}</b>. {plan.note}
         </p>
@@ -175,23 +182,7 @@ function ConfirmationStep({
           {plan.count.value > plan.sample.length && '\n…'}
         </pre>
       )}
-      {plan?.refused && (
-        <>
-          <p class="notice warn">
-            Not possible for {formatCounted({ value: plan.refused.count, isCapped: false }, noun)}:
-          </p>
-          <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
-        </>
-      )}
-      {plan?.warnings && (
-        <>
-          <p class="notice warn">Check these effects first:</p>
-          <pre>{plan.warnings.join('\n')}</pre>
-        </>
-      )}
-      {(choice.acceptRisk || plan?.refused?.sample.some(({ isRisk }) => isRisk)) && (
-        <RiskChoice choice={choice} onChange={setChoice} />
-      )}
+      {plan && <Remarks plan={plan} risky={risky} noun={noun} hasStepChoice={steps.length > 0} />}
       <footer>
         <button type="button" onClick={onClose}>
           Close

@@ -10,12 +10,14 @@ interface BulkProps<Row> {
   readonly selection: RowSelection<Row>
   /** Returns the actions that apply to at least one of these rows. */
   readonly actionsFor: (rows: readonly Row[]) => readonly ActionName[]
+  /** The actions that apply to at least one match. Used if the page shows only some of the matches. */
+  readonly actionsForAll: readonly ActionName[]
   readonly noun?: string
 }
 
 /** Shows action buttons for the selected rows, or for all matching rows if nothing is selected. */
 export function Bulk<Row extends { readonly id: string }>(props: BulkProps<Row>) {
-  const { page, filter, selection, actionsFor, noun } = props
+  const { page, filter, selection, actionsFor, actionsForAll, noun } = props
   const { ids, rows, clear } = selection
   const isSelected = ids.length > 0
   if (!isSelected && page.items.length === 0) return null
@@ -28,18 +30,20 @@ export function Bulk<Row extends { readonly id: string }>(props: BulkProps<Row>)
         {isSelected ? `${ids.length} selected` : `All ${amount(page.total)} that match`}
         {elsewhere > 0 && `, of which ${elsewhere} not on this page`}
       </b>
-      {actionsFor(isSelected ? rows : page.items).map((action) => (
-        <ActionButton
-          key={action}
-          action={action}
-          filter={isSelected ? { ids } : filter}
-          shown={page.total}
-          noun={noun}
-          onStart={clear}
-        >
-          {isSelected ? undefined : labelForAll(action, noun)}
-        </ActionButton>
-      ))}
+      {(isSelected ? actionsFor(rows) : isWhole(page) ? actionsFor(page.items) : actionsForAll).map(
+        (action) => (
+          <ActionButton
+            key={action}
+            action={action}
+            filter={isSelected ? { ids } : asShown(filter, page)}
+            shown={page.total}
+            noun={noun}
+            onStart={clear}
+          >
+            {isSelected ? undefined : labelForAll(action, noun)}
+          </ActionButton>
+        ),
+      )}
       {isSelected && (
         <button type="button" class="quiet" onClick={clear}>
           Clear selection
@@ -47,6 +51,16 @@ export function Bulk<Row extends { readonly id: string }>(props: BulkProps<Row>)
       )}
     </div>
   )
+}
+
+/** True if the page shows all matches. */
+export function isWhole({ items, total }: Page<unknown>): boolean {
+  return !total.isCapped && total.value <= items.length
+}
+
+/** Makes an action compare the filter's text in the same way as the page has. */
+export function asShown<Filter extends object>(filter: Filter, { match }: Page<unknown>): Filter {
+  return { ...filter, ...(match && { match }) }
 }
 
 /**

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks'
 import type { Selection } from '../parts/table.tsx'
+import { currentRoute } from '../route.ts'
 
 export interface RowSelection<Row> extends Selection {
   /** The selected rows. Rows of other pages stay as they were when they were selected. */
@@ -7,19 +8,25 @@ export interface RowSelection<Row> extends Selection {
   clear(): void
 }
 
+/** The latest selection. It outlives its list, which is unmounted while the operator looks at a row. */
+let kept = { key: '', rows: [] as readonly unknown[] }
+
 /**
- * Keeps the selected rows of a list until its filter changes. A refresh or another page never deselects a row,
- * because an empty selection would silently extend the next action to all matching rows.
+ * Keeps the selected rows of a list until its filter changes. A refresh, another page or a visit to a row never
+ * deselects a row, because an empty selection would silently extend the next action to all matching rows.
  */
 export function useSelection<Row extends { readonly id: string }>(
   filter: object,
   shown: readonly Row[] = [],
 ): RowSelection<Row> {
-  const key = JSON.stringify(filter)
-  const [state, setState] = useState({ key, rows: [] as readonly Row[] })
-  const select = (rows: readonly Row[]) => setState({ key, rows })
-  if (state.key !== key) select([])
-  const rows = state.key === key ? state.rows.map((row) => shown.find(({ id }) => id === row.id) ?? row) : []
+  const key = JSON.stringify([currentRoute().view, filter])
+  const [, render] = useState(kept)
+  function select(rows: readonly Row[]): void {
+    kept = { key, rows }
+    render(kept)
+  }
+  if (kept.key !== key) kept = { key, rows: [] }
+  const rows = (kept.rows as readonly Row[]).map((row) => shown.find(({ id }) => id === row.id) ?? row)
   const ids = rows.map(({ id }) => id)
   return {
     rows,

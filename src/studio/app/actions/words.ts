@@ -210,6 +210,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Stops the saga and reverses its steps, unless it has passed its pivot (the point of no return).',
     appliesTo: 'Work cannot be cancelled once it has finished, is stuck or is compensating.',
     isRisky: true,
+    isRequest: true,
   },
   'sagas.signal': {
     verb: 'Signal',

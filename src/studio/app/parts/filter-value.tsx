@@ -5,6 +5,8 @@ const NAMES: Readonly<Record<string, string>> = {
   olderThanMs: 'older than',
   waitsFor: 'waiting for',
   needsRepair: 'needs repair',
+  acceptRisk: 'risk accepted',
+  acceptRepeats: 'repeats accepted',
 }
 
 export function nameOfFilter(name: string): string {
@@ -15,6 +17,7 @@ export function nameOfFilter(name: string): string {
 export function FilterValue({ name, value }: { name: string; value: unknown }) {
   if (name === 'cause') return <Cause hash={String(value)} />
   if (name === 'needsRepair') return <>yes</>
+  if (name === 'match') return <>{value === 'exact' ? 'only this id or key' : 'all that contain the text'}</>
   return <>{name === 'olderThanMs' ? printAge(Number(value)) : String(value)}</>
 }
 

@@ -1,7 +1,8 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 import { TEXT_LENGTH_MAX } from '../../../admin/model/text.ts'
-import { currentRoute, hrefWith } from '../route.ts'
-import { Icon } from './basics.tsx'
+import type { TextMatch } from '../../../admin/model.ts'
+import { currentRoute, href, hrefWith, type Params } from '../route.ts'
+import { Icon, type Parent } from './basics.tsx'
 import { FilterValue, nameOfFilter } from './filter-value.tsx'
 
 export const AGES = { 300000: '5 minutes', 3600000: '1 hour', 86400000: '1 day', 604800000: '7 days' }
@@ -12,7 +13,11 @@ interface SearchProps {
   readonly hrefFor?: (text: string) => string
 }
 
-export function SearchBox({ label, value = '', hrefFor = (search) => hrefWith({ search }) }: SearchProps) {
+export function SearchBox({
+  label,
+  value = '',
+  hrefFor = (search) => hrefWith({ search, match: undefined }),
+}: SearchProps) {
   const [draft, setDraft] = useState(value)
   useLayoutEffect(() => setDraft(value), [value])
   function submit(event: Event): void {
@@ -32,6 +37,52 @@ export function SearchBox({ label, value = '', hrefFor = (search) => hrefWith({ 
       />
       {draft.trim() !== value && <kbd>Enter</kbd>}
     </form>
+  )
+}
+
+/**
+ * Says how the filter's text was compared, and offers the other way. An exact match is kept in the URL, because the
+ * list would otherwise turn to similar keys once an action has removed the one that the operator meant.
+ */
+export function MatchNotice({ match }: { match: TextMatch | undefined }) {
+  const { search, match: chosen, after } = currentRoute().params
+  useLayoutEffect(() => {
+    if (search && match === 'exact' && !chosen) location.replace(hrefWith({ match, after }))
+  }, [search, match, chosen])
+  if (!search || match === undefined) return null
+  return (
+    <p class="note match">
+      {match === 'exact' ? (
+        <>
+          Showing only the id or key “{search}”.{' '}
+          <a href={hrefWith({ match: 'partial' })}>Show all that contain it</a>
+        </>
+      ) : (
+        <>
+          Showing all that contain “{search}”.{' '}
+          {chosen && <a href={hrefWith({ match: 'exact' })}>Show only this id or key</a>}
+        </>
+      )}
+    </p>
+  )
+}
+
+/** Links to the items of a list that have exactly this key. The current list keeps its other filters. */
+export function KeyLink({
+  view,
+  name,
+  params,
+  children,
+}: Parent & { view: string; name: string; params?: Params }) {
+  const route = currentRoute()
+  const isShown = !route.params.id && (route.view === view || (route.view === 'kind' && view === 'work'))
+  const target = isShown
+    ? hrefWith({ key: name, search: undefined, match: undefined })
+    : href(view, { ...params, key: name })
+  return (
+    <a href={target} title="Show only this key">
+      {children ?? name}
+    </a>
   )
 }
 

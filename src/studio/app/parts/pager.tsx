@@ -7,7 +7,8 @@ import { currentRoute, hrefWith } from '../route.ts'
 const previousPages = new Map<string, string>()
 
 export function Pager({ page: { items, total, next, note }, noun }: { page: Page<unknown>; noun: string }) {
-  const { after, search } = currentRoute().params
+  const { after, match, search: text } = currentRoute().params
+  const search = match === 'exact' ? undefined : text
   // Once the operator has moved past the first page of a search, skip pages without matches automatically.
   const isSearching = Boolean(search && after && next && items.length === 0)
   useEffect(() => {

@@ -1,6 +1,8 @@
 import type { AuditEntry } from '../../../admin/model.ts'
+import { printAge } from '../../../core/text/print-age.ts'
 import { Outcomes, Results } from '../actions/progress.tsx'
 import { Badge, Heading, Panel, Payload, Time } from '../parts/basics.tsx'
+import { nameOfFilter } from '../parts/filter-value.tsx'
 import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -57,11 +59,17 @@ export function AuditScreen({ params }: { params: Params }) {
   )
 }
 
-/** Names messages and kinds by their labels, because their ids mean nothing to an operator. */
+/** Names messages and kinds by their labels, and a cause by its error, because ids and hashes mean nothing to an operator. */
 function describeTarget({ filter, results }: AuditEntry): string {
-  const { ids, ...others } = JSON.parse(filter) as { ids?: string[] }
-  if (ids === undefined) return filter
+  const {
+    ids = [],
+    error,
+    ...others
+  } = JSON.parse(filter) as Record<string, unknown> & { ids?: string[]; error?: string }
   const labels = new Map(results.map(({ id, label }) => [id, label]))
-  const names = ids.map((id) => labels.get(id) ?? id).join(', ')
-  return Object.keys(others).length === 0 ? names : `${names} ${JSON.stringify(others)}`
+  const fields = Object.entries<unknown>({ ...others, ...(error && { cause: error }) }).map(
+    ([name, value]) =>
+      `${nameOfFilter(name)}: ${value === true ? 'yes' : name === 'olderThanMs' ? printAge(Number(value)) : String(value)}`,
+  )
+  return [...ids.map((id) => labels.get(id) ?? id), ...fields].join(', ')
 }

@@ -3,12 +3,12 @@ import { Bulk } from '../actions/bulk.tsx'
 import { useSelection } from '../actions/selection.ts'
 import { capitalized } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
-import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
+import { AGES, Chips, FilterChoice, KeyLink, MatchNotice, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
-import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+import { pollIntervalOf, useRead } from '../use-read.ts'
 import { FailureGroups } from './failures.tsx'
 
 export function DeadLettersScreen({ params }: { params: Params }) {
@@ -20,7 +20,7 @@ export function DeadLettersScreen({ params }: { params: Params }) {
     'olderThanMs',
     'search',
   ])
-  const deadLetters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
+  const deadLetters = useRead('deadLetters', query, pollIntervalOf(params))
   const selection = useSelection(query.filter, deadLetters.value?.items)
   const groups = useRead('failures')
   return (
@@ -47,7 +47,14 @@ export function DeadLettersScreen({ params }: { params: Params }) {
         <Loaded read={deadLetters}>
           {(page) => (
             <>
-              <Bulk page={page} filter={query.filter} selection={selection} actionsFor={deadLetterActions} />
+              <MatchNotice match={page.match} />
+              <Bulk
+                page={page}
+                filter={query.filter}
+                selection={selection}
+                actionsFor={deadLetterActions}
+                actionsForAll={['dead-letters.retry', 'dead-letters.purge']}
+              />
               <DeadLetterTable deadLetters={page.items} selection={selection} />
               <Pager page={page} noun="dead letter" />
             </>
@@ -91,6 +98,16 @@ export function DeadLetterTable({
         { title: 'Topic', cell: ({ topic }) => topic },
         { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts },
         { title: 'Failed', kind: 'number', cell: ({ failedAtMs }) => <Time atMs={failedAtMs} /> },
+        {
+          title: 'Filter',
+          kind: 'action',
+          cell: ({ key }) =>
+            key && (
+              <KeyLink view="dead-letters" name={key}>
+                This key
+              </KeyLink>
+            ),
+        },
       ]}
     />
   )

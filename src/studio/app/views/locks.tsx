@@ -1,38 +1,54 @@
 import { matchesSearch } from '../../../admin/model/text.ts'
-import type { HeldLockView, LeaseView, LockEntryView } from '../../../admin/model.ts'
+import type { FenceView, HeldLockView, LeaseView, LockEntryView, LockFilter } from '../../../admin/model.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { formatCounted } from '../format.ts'
 import { Heading, Panel } from '../parts/basics.tsx'
-import { SearchBox } from '../parts/filters.tsx'
+import { MatchNotice, SearchBox } from '../parts/filters.tsx'
 import { Empty, Loaded, NotInstalled } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { href, type Params } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
-export function LocksScreen({ params: { search = '' } }: { params: Params }) {
-  const read = useRead('locks', search.trim() || undefined)
+/** True if the filter selects a row with these names. */
+type Matches = (...names: string[]) => boolean
+
+export function LocksScreen({ params }: { params: Params }) {
+  const search = params.search?.trim() ?? ''
+  const read = useRead('locks', search || undefined)
+  const fences = useRead('fences', undefined, SEARCH_POLL_MS).value ?? []
+  const names = [
+    ...(read.value?.locks ?? []).flatMap(({ name, holders }) => [
+      name,
+      ...holders.map(({ holder }) => holder),
+    ]),
+    ...fences.map(({ resource }) => resource),
+  ]
+  const isExact = search !== '' && (params.match ? params.match === 'exact' : names.includes(search))
+  const match = isExact ? 'exact' : 'partial'
+  const matches: Matches = (...texts) => (isExact ? texts.includes(search) : matchesSearch(search, ...texts))
   return (
     <>
       <Heading title="Locks and leases">
         Locks and leases expire. If a holder stops renewing, the next one takes over.
       </Heading>
       <SearchBox label="Filter by name or holder" value={search} />
+      {read.value && <MatchNotice match={match} />}
       <Loaded read={read}>
         {({ locks, locksNote, leases, hasMoreLeases }) => (
           <>
             <Panel title="Locks" hint="Acquired by your code, longest held first">
               {locksNote && <p class="notice warn">{locksNote}</p>}
-              {locks ? <Holders locks={locks} search={search} /> : <NotInstalled />}
+              {locks ? (
+                <Holders locks={locks} filter={{ search, match }} matches={matches} />
+              ) : (
+                <NotInstalled />
+              )}
             </Panel>
             <Panel title="Leases" hint="Used to divide work among the workers">
               {hasMoreLeases && <p class="notice warn">Searched only 1,000 leases.</p>}
               {leases ? (
-                <Leases
-                  leases={leases.filter(({ scope, name, owner }) =>
-                    matchesSearch(search, scope, name, owner),
-                  )}
-                />
+                <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />
               ) : (
                 <NotInstalled />
               )}
@@ -40,16 +56,13 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
           </>
         )}
       </Loaded>
-      <Fences search={search} />
+      <Fences fences={fences.filter(({ resource }) => matches(resource))} />
     </>
   )
 }
 
-function Fences({ search }: { search: string }) {
-  const fences = useRead('fences', undefined, SEARCH_POLL_MS).value?.filter(({ resource }) =>
-    matchesSearch(search, resource),
-  )
-  if (!fences?.length) return null
+function Fences({ fences }: { fences: readonly FenceView[] }) {
+  if (fences.length === 0) return null
   return (
     <Panel title="Fences" hint="The 100 highest tokens. A token that is too high blocks every holder">
       <Table
@@ -92,18 +105,26 @@ export function LockSummary({ locks }: { locks: readonly HeldLockView[] }) {
   )
 }
 
-function Holders({ locks, search }: { locks: readonly HeldLockView[]; search: string }) {
+function Holders({
+  locks,
+  filter,
+  matches,
+}: {
+  locks: readonly HeldLockView[]
+  filter: LockFilter
+  matches: Matches
+}) {
   const rows = locks
     .flatMap(({ holders, ...lock }) => holders.map((holder) => ({ ...lock, ...holder })))
-    .filter(({ name, holder }) => matchesSearch(search, name, holder))
+    .filter(({ name, holder }) => matches(name, holder))
   return (
     <>
       {rows.length > 0 && (
         <div class="bulk">
-          {search.trim() === '' ? (
+          {filter.search === '' ? (
             'Set a filter to release several locks.'
           ) : (
-            <ActionButton action="locks.release" filter={{ search }}>
+            <ActionButton action="locks.release" filter={filter}>
               Release all that match
             </ActionButton>
           )}
@@ -121,7 +142,11 @@ function HolderTable({ rows }: { rows: readonly (Omit<HeldLockView, 'holders'> &
       idOf={({ name, holder }) => `${name} ${holder}`}
       empty="No held locks match"
       columns={[
-        { title: 'Lock', kind: 'id', cell: ({ name }) => name },
+        {
+          title: 'Lock',
+          kind: 'id',
+          cell: ({ name }) => <a href={href('locks', { search: name, match: 'exact' })}>{name}</a>,
+        },
         { title: 'Holder', kind: 'text', cell: ({ holder }) => holder },
         { title: 'Mode', cell: ({ mode }) => mode },
         {

@@ -1,3 +1,4 @@
+import { useRef } from 'preact/hooks'
 import type {
   DeliveryOverview,
   MessageQuery,
@@ -8,6 +9,7 @@ import type {
 import { printAge } from '../../../core/text/print-age.ts'
 import { inboxSource } from '../../../messaging/consumer-id.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
+import { asShown, isWhole } from '../actions/bulk.tsx'
 import { amount, capitalized } from '../format.ts'
 import {
   Badge,
@@ -20,12 +22,12 @@ import {
   Payload,
   Time,
 } from '../parts/basics.tsx'
-import { Chips, SearchBox } from '../parts/filters.tsx'
+import { Chips, KeyLink, MatchNotice, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { type Column, Table } from '../parts/table.tsx'
-import { href, type Params, queryOf } from '../route.ts'
-import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+import { href, hrefWith, type Params, queryOf } from '../route.ts'
+import { pollIntervalOf, useRead } from '../use-read.ts'
 
 const STATES: Record<MessageState, string> = {
   ready: 'Committed, and waiting for a worker',
@@ -52,7 +54,7 @@ export function OutboxScreen({ params }: { params: Params }) {
     'key',
     'search',
   ])
-  const messages = useRead('messages', query, params.search ? SEARCH_POLL_MS : undefined)
+  const messages = useRead('messages', query, pollIntervalOf(params))
   const { state } = query.filter
   const delivery = useRead('delivery')
   return (
@@ -63,11 +65,7 @@ export function OutboxScreen({ params }: { params: Params }) {
         <div class="filters">
           <div class="tabs">
             {Object.keys(STATES).map((tab) => (
-              <a
-                key={tab}
-                href={href('outbox', { state: tab, search: params.search })}
-                aria-current={tab === state}
-              >
+              <a key={tab} href={hrefWith({ state: tab })} aria-current={tab === state}>
                 {capitalized(tab)}
               </a>
             ))}
@@ -78,13 +76,15 @@ export function OutboxScreen({ params }: { params: Params }) {
         <Loaded read={messages}>
           {(page) => (
             <>
-              {(state === 'parked' || state === 'blocked') && page.items.some(mayBeRetried) && (
-                <div class="bulk">
-                  <ActionButton action="messages.retry" filter={{ ...query.filter, state }}>
-                    Retry all failing messages now
-                  </ActionButton>
-                </div>
-              )}
+              <MatchNotice match={page.match} />
+              {(state === 'parked' || state === 'blocked') &&
+                (!isWhole(page) || page.items.some(mayBeRetried)) && (
+                  <div class="bulk">
+                    <ActionButton action="messages.retry" filter={asShown({ ...query.filter, state }, page)}>
+                      Retry all failing messages now
+                    </ActionButton>
+                  </div>
+                )}
               <MessageTable messages={page.items} />
               <Pager page={page} noun="message" />
             </>
@@ -183,6 +183,16 @@ export function MessageTable({ messages }: { messages: readonly WaitingMessage[]
         { title: 'Topic', cell: ({ topic }) => topic },
         { title: 'In', cell: ({ source }) => source },
         { title: 'Since', kind: 'number', cell: ({ sinceMs }) => <Time atMs={sinceMs} /> },
+        {
+          title: 'Filter',
+          kind: 'action',
+          cell: ({ key, state }) =>
+            key && (
+              <KeyLink view="outbox" name={key} params={{ state }}>
+                This key
+              </KeyLink>
+            ),
+        },
       ]}
     />
   )
@@ -190,15 +200,12 @@ export function MessageTable({ messages }: { messages: readonly WaitingMessage[]
 
 export function MessageScreen({ id }: { id: string }) {
   const read = useRead('message', id)
+  const seen = useRef<WaitingMessage | undefined>(undefined)
+  seen.current = read.value ?? (seen.current?.id === id ? seen.current : undefined)
   return (
     <>
-      <Breadcrumb>{read.value?.messageId}</Breadcrumb>
-      <Loaded
-        read={read}
-        absent={
-          <Empty title="This message is no longer waiting here">Search for its key to follow it.</Empty>
-        }
-      >
+      <Breadcrumb>{seen.current?.messageId}</Breadcrumb>
+      <Loaded read={read} absent={<Gone message={seen.current} />}>
         {(message) => (
           <>
             <Headline
@@ -209,7 +216,7 @@ export function MessageScreen({ id }: { id: string }) {
               <Facts
                 facts={{
                   Topic: message.topic,
-                  Key: message.key,
+                  Key: message.key && <a href={href('search', { text: message.key })}>{message.key}</a>,
                   In: message.source,
                   Since: <Time atMs={message.sinceMs} />,
                   Due: message.dueAtMs ? <Time atMs={message.dueAtMs} /> : null,
@@ -238,5 +245,23 @@ export function MessageScreen({ id }: { id: string }) {
         )}
       </Loaded>
     </>
+  )
+}
+
+/** `message` is what the page showed last. It is undefined if the message was gone before the page was opened. */
+function Gone({ message }: { message: WaitingMessage | undefined }) {
+  const name = message?.key || message?.messageId
+  return (
+    <Empty title="This message is no longer waiting here">
+      {name === undefined ? (
+        'Search for its key to follow it.'
+      ) : (
+        <>
+          Look for it among{' '}
+          <a href={href('dead-letters', { search: name, match: 'exact' })}>the dead letters of “{name}”</a>,
+          or <a href={href('search', { text: name })}>search everywhere</a>.
+        </>
+      )}
+    </Empty>
   )
 }

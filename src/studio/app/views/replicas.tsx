@@ -2,7 +2,7 @@ import type { ConflictSelection, ConflictSummary } from '../../../admin/model.ts
 import { printAge } from '../../../core/text/print-age.ts'
 import { amount } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Heading, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
-import { Chips, SearchBox } from '../parts/filters.tsx'
+import { Chips, KeyLink, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -115,7 +115,7 @@ export function ConflictScreen({ id }: { id: string }) {
               <Facts
                 facts={{
                   Collection: collection,
-                  Key: key,
+                  Key: <KeyLink view="replicas" name={key} params={{ collection }} />,
                   Policy: policy,
                   Found: <Time atMs={atMs} />,
                 }}

@@ -20,7 +20,7 @@ export function SearchScreen({ text }: { text: string }) {
   const read = useRead('find', text, SEARCH_POLL_MS)
   const work = read.value?.work ?? [...byId, ...byKey.filter(({ id }) => id !== text)]
   const events = useEvents(isUsed('outbox') ? text : undefined)
-  const all = (view: string) => <a href={href(view, { search: text })}>Show all matches</a>
+  const all = (view: string) => <a href={href(view, { search: text, match: 'partial' })}>Show all matches</a>
   return (
     <>
       <Heading title={`Results for “${text}”`}>
@@ -89,7 +89,9 @@ export function SearchScreen({ text }: { text: string }) {
             ))}
             {notes.length > 0 && work.length === 0 && (
               <p>
-                <a href={href('work', { search: text })}>Search all {titleOf('work')?.toLowerCase()}</a>
+                <a href={href('work', { search: text, match: 'partial' })}>
+                  Search all {titleOf('work')?.toLowerCase()}
+                </a>
               </p>
             )}
           </>

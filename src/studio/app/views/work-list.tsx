@@ -1,18 +1,27 @@
 import { NOUNS } from '../../../admin/model/kinds.ts'
-import type { KindView, ListedWork, WorkAction, WorkSelection, WorkSummary } from '../../../admin/model.ts'
+import type {
+  Count,
+  KindView,
+  ListedWork,
+  WorkAction,
+  WorkCounts,
+  WorkSelection,
+  WorkState,
+  WorkSummary,
+} from '../../../admin/model.ts'
 import { printAge } from '../../../core/text/print-age.ts'
-import { isForward } from '../../../work/rows/states.ts'
+import { isForward, WORK_STATES } from '../../../work/rows/states.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { Bulk } from '../actions/bulk.tsx'
+import { Bulk, isWhole } from '../actions/bulk.tsx'
 import { useSelection } from '../actions/selection.ts'
 import { Heading, Time } from '../parts/basics.tsx'
-import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
+import { AGES, Chips, FilterChoice, KeyLink, MatchNotice, SearchBox } from '../parts/filters.tsx'
 import { Pager } from '../parts/pager.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { type Column, type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
 import { titleOf } from '../sections.ts'
-import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+import { pollIntervalOf, useRead } from '../use-read.ts'
 import { STATES, StatusBadge, WAITS } from './work-states.tsx'
 import { WorkTabs } from './work-tabs.tsx'
 
@@ -22,8 +31,8 @@ export function WorkScreen({ params }: { params: Params }) {
   return (
     <>
       <Heading title={titleOf('work') ?? ''}>
-        {params.search ? 'Failed work first, then the newest.' : 'Newest first.'} Open one to see its attempts
-        or its timeline.{' '}
+        {params.search && params.match !== 'exact' ? 'Failed work first, then the newest.' : 'Newest first.'}{' '}
+        Open one to see its attempts or its timeline.{' '}
         {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
       </Heading>
       <WorkList params={params} kinds={kinds} />
@@ -51,7 +60,13 @@ export function WorkList({
     'olderThanMs',
     'search',
   ])
-  const work = useRead('work', query, params.search ? SEARCH_POLL_MS : undefined)
+  const work = useRead('work', query, pollIntervalOf(params))
+  // The kinds already have the counts of a filter by name and state, so only the bulk actions may need more.
+  const { name: _, state, ...others } = query.filter
+  const isNarrowed = Object.keys(others).length > 0
+  const needsCounts =
+    isNarrowed || (Boolean(params.name || state) && work.value != null && !isWhole(work.value))
+  const counts = useRead(needsCounts ? 'workCounts' : undefined, query.filter, pollIntervalOf(params)).value
   const selected = kinds.filter(({ name }) => name === (params.name || name))
   const selection = useSelection(query.filter, work.value?.items)
   // Choose the noun ("job", "saga" or "item") from the rows if all matches fit on one page, and otherwise
@@ -61,7 +76,7 @@ export function WorkList({
   return (
     <section class="panel" aria-label="List">
       <div class="filters">
-        <WorkTabs filter={query.filter} kinds={selected} total={work.value?.total} />
+        <WorkTabs state={state} kinds={selected} counts={isNarrowed ? (counts?.states ?? {}) : undefined} />
       </div>
       <div class="filters">
         <SearchBox label="Filter by id, key, error or input" value={params.search} />
@@ -81,12 +96,14 @@ export function WorkList({
       <Loaded read={work}>
         {(page) => (
           <>
+            <MatchNotice match={page.match} />
             <Bulk
               noun={noun}
               page={page}
               filter={query.filter}
               selection={selection}
               actionsFor={actionsFor}
+              actionsForAll={counts ? actionsForCounts(counts, state, noun) : []}
             />
             <WorkTable work={page.items} selection={selection} showsNames={!params.name} />
             <Pager page={page} noun={noun} />
@@ -104,15 +121,43 @@ function nounOf(typed: readonly Pick<KindView, 'type'>[]): string {
 }
 
 function actionsFor(work: readonly WorkSummary[]): WorkAction[] {
-  const shown = Object.entries(STATES).filter(([state]) => work.some((item) => item.state === state))
-  const maySignal = work.some(
-    ({ type, state, waitsFor }) => type === 'saga' && isForward(state) && waitsFor !== 'reply',
+  const sagas = work.filter(({ type }) => type === 'saga')
+  const offered = actionsInStates(new Set(work.map(({ state }) => state)), {
+    needsRepair: work.some(({ cause }) => cause !== null),
+    hasSagas: sagas.length > 0,
+  })
+  const maySignal = sagas.some(
+    ({ state, waitsFor, cancelRequested }) => isForward(state) && waitsFor !== 'reply' && !cancelRequested,
   )
-  const retry: WorkAction[] = work.some(({ cause }) => cause !== null) ? ['work.retry'] : []
-  const offered = new Set([...retry, ...shown.flatMap(([, { actions }]) => actions)])
-  if (!maySignal) offered.delete('sagas.signal')
-  if (work.every(({ type }) => type !== 'saga')) offered.delete('work.compensate')
-  return [...offered]
+  return offered.filter((action) => maySignal || action !== 'sagas.signal')
+}
+
+/** A search that has not reached its end may have more matches in a state than it has counted. */
+function actionsForCounts(
+  { states, needsRepair }: WorkCounts,
+  only: WorkState | undefined,
+  noun: string,
+): WorkAction[] {
+  const hasAny = ({ value, isCapped }: Count) => value > 0 || isCapped
+  const present = WORK_STATES.filter((state) => state === (only ?? state) && hasAny(states[state]))
+  return actionsInStates(new Set(present), {
+    needsRepair: hasAny(needsRepair),
+    hasSagas: noun === 'saga' || noun === 'item',
+  })
+}
+
+function actionsInStates(
+  states: ReadonlySet<WorkState>,
+  { needsRepair, hasSagas }: Record<'needsRepair' | 'hasSagas', boolean>,
+): WorkAction[] {
+  const retry: WorkAction[] = needsRepair ? ['work.retry'] : []
+  const offered = new Set([
+    ...retry,
+    ...WORK_STATES.flatMap((state) => (states.has(state) ? STATES[state].actions : [])),
+  ])
+  return [...offered].filter(
+    (action) => hasSagas || (action !== 'sagas.signal' && action !== 'work.compensate'),
+  )
 }
 
 interface WorkTableProps {
@@ -127,7 +172,7 @@ export function WorkTable({ work, selection, showsNames = true }: WorkTableProps
     { title: 'Id', kind: 'id', cell: ({ id }) => <span title={id}>{shortened(id)}</span> },
     { title: 'State', cell: (item) => <StatusBadge item={item} /> },
     { title: 'Name', cell: ({ name }) => (showsNames ? name : null) },
-    { title: 'Key', cell: ({ key }) => key },
+    { title: 'Key', cell: ({ key }) => (key === null ? null : <KeyLink view="work" name={key} />) },
     { title: 'Input', kind: 'text', cell: (item) => <InputAndProblem item={item} /> },
     { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts || null },
     {

@@ -1,4 +1,5 @@
 import type { WorkAction, WorkState, WorkSummary, WorkWait } from '../../../admin/model.ts'
+import { isForward } from '../../../work/rows/states.ts'
 import { Badge, type Tone } from '../parts/basics.tsx'
 
 /** The states in lifecycle order, each with the actions that a list of such items offers. */
@@ -39,7 +40,8 @@ export const WAITS: Record<WorkWait, string> = {
  * Returns the title and colour of an item's state. A refusal is a normal business outcome, so it is not
  * coloured as an error.
  */
-export function statusOf({ state, cause }: WorkSummary): { title: string; tone: Tone } {
+export function statusOf({ state, cause, cancelRequested }: WorkSummary): { title: string; tone: Tone } {
+  if (cancelRequested && isForward(state)) return { title: 'Cancellation requested', tone: 'busy' }
   return state === 'failed' && cause === null ? { ...STATES.failed, tone: 'plain' } : STATES[state]
 }
 
