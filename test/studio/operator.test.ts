@@ -532,8 +532,8 @@ describe('the surroundings of the studio', () => {
     const stores = { home: shop.hf, other: other.hf }
     const shards = createShards({ stores, home: 'home', storeOf: () => 'other' }, () => ({ work: [] }))
     for (const { hf } of [shop, other]) await hf.job('mail', () => {}).start(hf, undefined, { id: 'mail-1' })
-    using server = await listen(createStudio(shards, { authorize: () => 'ada' }))
-    using proxy = await listen(proxyTo(server.url))
+    using proxy = await listen((request, response) => proxyTo(server.url)(request, response))
+    using server = await listen(createStudio(shards, { authorize: () => 'ada', origins: [proxy.url] }))
     await page.goto(`${proxy.url}/ops#/search?text=mail-1`)
     await link('other').click()
     await see('Store other')
@@ -558,7 +558,7 @@ describe('the surroundings of the studio', () => {
     const { hf, orders, effects } = shop
     await park('ada')
     await open('overview')
-    await link('kitchen').click()
+    await page.getByRole('link', { name: 'kitchen', exact: true }).click()
     await button('Rename').click()
     await page.getByLabel('New name').fill('galley')
     await act('Continue', 'Rename 1 consumer')

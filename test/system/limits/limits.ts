@@ -84,12 +84,15 @@ export const LIMITS: readonly Limit[] = [
     },
   },
   {
-    what: 'the input of a job or saga, and a signal',
+    what: 'the input of a job or saga, a signal, and a value for `report`',
     numbers: '1 MiB',
     cases: {
       'an input': payload(MIB, (hf, bytes) => use.echoJob(hf, { input: rowsOf(bytes) })),
       'a signal': payload(MIB, async (hf, bytes) =>
         assert.equal(bytesOf(await use.resultOfSaga(hf, (s) => s.receive('part'), [rowsOf(bytes)])), bytes),
+      ),
+      'a report': refusedWith('WORK_FAILED')(MIB, (hf, bytes) =>
+        use.resultOfSaga(hf, async (s) => s.report(rowsOf(bytes))),
       ),
     },
   },
