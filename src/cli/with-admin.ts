@@ -60,7 +60,6 @@ function describeSkipped(result: ItemResult): string {
 const REMEDIES = {
   from: 'to run it again, name the first step with --from',
   step: 'choose one with --step',
-  force: 'if that service is retired, pass --force, and --topic if you mean only this topic',
 }
 
 /** Returns why an item was skipped, and the option that would include it. */
@@ -90,7 +89,7 @@ export function changeCommand(
       admin,
       typeof request === 'function' ? await request(admin) : request,
     )
-    const { ids, skipped, warnings } = report
+    const { ids, skipped, warnings, needsForce } = report
     const isMissed = skipped.length > 0 || (ids.length === 0 && invocation.positionals.length > 0)
     const names = (await namesOf?.(admin, ids)) ?? []
     const changes =
@@ -100,7 +99,7 @@ export function changeCommand(
     return {
       exitCode: isMissed ? EXIT.problem : EXIT.ok,
       text: [...changes, ...describeDetails(report)],
-      data: { count: ids.length, ids, skipped, warnings, dryRun: hasFlag(invocation, 'dry-run') },
+      data: { count: ids.length, ids, skipped, warnings, needsForce, dryRun: hasFlag(invocation, 'dry-run') },
     }
   })
 }

@@ -82,7 +82,7 @@ async function confirm(label: string, done = 1): Promise<void> {
   await button(label).click()
   await see('Finished:')
   expect(await page.locator('dialog .results .badge').allTextContents()).toEqual(
-    Array(done).fill(/^(Retry|Run) /.test(label) ? 'requested' : 'done'),
+    Array(done).fill(/^(Retry|Run|Cancel) /.test(label) ? 'requested' : 'done'),
   )
   await button('Close').click()
 }

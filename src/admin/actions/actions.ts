@@ -196,6 +196,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
     refused = [],
     warnings = [],
     workNames = [],
+    needsForce,
   } = await targets.select({ limit: max + 1 }, asOfMs)
   if (items.length + refused.length === 0) await requireKnownNames(store, request)
   const isOpen = items.length > max && targets.canContinue === true
@@ -205,7 +206,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
     isCut,
     refused,
     workNames,
-    warned: warnings.length > 0 && { warnings },
+    warned: { ...(warnings.length > 0 && { warnings }), ...(needsForce && { needsForce }) },
     count: capped(isCut ? Math.min(max, items.length) : items.length, max),
     sample: idsOf(items.slice(0, 10)),
     note: isCut ? `More items match. This action covers the oldest ${max.toLocaleString('en')}.` : note,
@@ -335,7 +336,7 @@ async function entryOf(
  * there, so words that could identify a person, such as addresses and long numbers, are left out.
  */
 async function describeCause({ read }: Context, cause: string | undefined): Promise<string | undefined> {
-  const group = (await readFailures(read))?.groups.find((one) => one.cause === cause)
+  const group = (await readFailures(read).catch(() => null))?.groups.find((one) => one.cause === cause)
   return group?.reason
     .slice(0, 300)
     .toWellFormed()

@@ -22,6 +22,7 @@ export interface Selected {
    */
   readonly refused?: readonly ItemResult[]
   readonly warnings?: readonly string[]
+  readonly needsForce?: boolean
   /**
    * The names of the selected kinds of work. If the action sends a value, such as a signal's payload,
    * `redact` checks it under each of these names.

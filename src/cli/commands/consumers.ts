@@ -1,4 +1,5 @@
-import type { ConsumerFilter } from '../../admin/model.ts'
+import type { ActionReport, ConsumerFilter } from '../../admin/model.ts'
+import { shellWord } from '../../core/text/shell-word.ts'
 import { type Command, hasFlag, type Invocation, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { changeCommand, DRY_RUN } from '../with-admin.ts'
@@ -87,12 +88,14 @@ export const consumerCommands: readonly Command[] = [
       { line: 'holdfast consumers remove crm', does: 'remove a consumer for which nothing waits' },
       { line: 'holdfast consumers remove crm --force', does: 'delete the events of a retired service' },
     ],
-    run: (invocation) =>
-      changeCommand(
-        invocation,
-        { action: 'consumers.remove', filter: consumerOf(invocation), force: hasFlag(invocation, 'force') },
-        'removed',
-        'consumer',
-      ),
+    async run(invocation) {
+      const filter = consumerOf(invocation)
+      const request = { action: 'consumers.remove', filter, force: hasFlag(invocation, 'force') } as const
+      const report = await changeCommand(invocation, request, 'removed', 'consumer')
+      if (!(report.data as Pick<ActionReport, 'needsForce'>).needsForce) return report
+      const topic = filter.topic === undefined ? '' : ` --topic=${shellWord(filter.topic)}`
+      const advice = `if that service is retired, run "holdfast consumers remove ${shellWord(filter.name)} --force${topic}"`
+      return { ...report, text: [...report.text, advice] }
+    },
   },
 ]

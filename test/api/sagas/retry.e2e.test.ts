@@ -339,7 +339,9 @@ describe.each(inThisRun(storeKinds))("an operator's retry of a saga on %s", (kin
   it('is rejected without --accept-repeat if a finally block ran another step after the failure', async () => {
     const { url, admin, fail, mail, effects } = await scene()
     const { worker } = await fail((s) => mail(s).finally(() => pay(s, 'bob')))
-    const sample = [{ id: 'j', reason: expect.stringMatching(/"bob".*--accept-repeat/), repeats: ['bob'] }]
+    const sample = [
+      { id: 'j', reason: expect.stringMatching(/repeat the effect of "bob"/), repeats: ['bob'] },
+    ]
     expect(await admin.plan(RETRY, ANN)).toMatchObject({ count: { value: 0 }, refused: { count: 1, sample } })
     expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped: sample })
     const { out } = await holdfast([

@@ -7,7 +7,6 @@ type Refused = NonNullable<ActionPlan['refused']>
 const REMEDIES: Record<NonNullable<ItemResult['needs']>, string> = {
   from: 'To run it again, choose its first step on its own page.',
   step: 'Choose one of them on its own page.',
-  force: 'Only the command line can delete the events of another service.',
 }
 
 interface RemarksProps {
