@@ -557,8 +557,7 @@ describe('the surroundings of the studio', () => {
   it('renames a consumer, which then continues with its parked message', async () => {
     const { hf, orders, effects } = shop
     await park('ada')
-    await open('overview')
-    await page.getByRole('link', { name: 'kitchen', exact: true }).click()
+    await open('kind?name=kitchen&topic=orders')
     await button('Rename').click()
     await page.getByLabel('New name').fill('galley')
     await act('Continue', 'Rename 1 consumer')
