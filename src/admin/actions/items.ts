@@ -1,3 +1,4 @@
+import { refuseRisks } from '../../work/operator/risks.ts'
 import type { ItemResult } from '../model.ts'
 import type { PageRequest } from '../paging/scan.ts'
 
@@ -21,6 +22,7 @@ export interface Selected {
    */
   readonly refused?: readonly ItemResult[]
   readonly warnings?: readonly string[]
+  readonly needsForce?: boolean
   /**
    * The names of the selected kinds of work. If the action sends a value, such as a signal's payload,
    * `redact` checks it under each of these names.
@@ -54,4 +56,9 @@ export function resultsOf(items: readonly Item[], changed: readonly string[]): I
           reason: 'the item has changed or was deleted since the action was planned',
         },
   )
+}
+
+export function skippedForRisks(id: string, risks: readonly string[]): ItemResult {
+  const { refusal: reason, ...about } = refuseRisks(risks)
+  return { id, outcome: 'skipped', reason, ...about }
 }

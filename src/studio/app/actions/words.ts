@@ -90,6 +90,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
       'Continues from another store’s position on the broker. That store’s consumer stops receiving events.',
     appliesTo: 'No worker has run a consumer with this name.',
     isRisky: true,
+    isRequest: true,
   },
   'consumers.remove': {
     verb: 'Remove',
@@ -209,6 +210,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Stops the saga and reverses its steps, unless it has passed its pivot (the point of no return).',
     appliesTo: 'Work cannot be cancelled once it has finished, is stuck or is compensating.',
     isRisky: true,
+    isRequest: true,
   },
   'sagas.signal': {
     verb: 'Signal',
