@@ -31,6 +31,31 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
   "Let TypeScript read the package's `exports`": (text) =>
     text.replaceAll(/("module(?:Resolution)?": ")(?:commonjs|node|node10)"/g, '$1nodenext"'),
   'Do not read `details.outsideWrite`': (text) => text.replaceAll(/^ *if \(.*\.outsideWrite\b.*\n/gm, ''),
+  "Say whether a replica's `put` without a context keeps unknown fields": (text) =>
+    text.replaceAll("'table', key, booking)", "'table', key, booking, { onUnknownFields: 'drop' })"),
+  'Handle `REPLICA_TOO_OLD` when a removed member returns': (text) =>
+    text.replaceAll(
+      /^await returning\.pull\('\w+'\)$/gm,
+      `$&.catch(async (error) => {
+  if (error.code !== 'REPLICA_TOO_OLD') throw error
+  for (const { collection, key } of error.details.records) await replica.update(hf, collection, key, (value) => value)
+})`,
+    ),
+  'Name the scope of `once` when you erase a subject': (text) =>
+    text.replaceAll(/('data\.erase', filter: \{ subject: ([^,}]+?)) \}/g, '$1, onceScope: $2 }'),
+  'Do not expect a new id counter to start at 0': (text) =>
+    text.replaceAll(/(run \{ instance: \d+, sequence: )\d+n/g, '$1…n'),
+  'Give `holdfast id next` its keys': (text) =>
+    text.replaceAll(/holdfast id next(?!.*--(?:key|multiplier|public-keys))/g, '$& --public-keys'),
+  'On SQLite, repair numbers that were stored as text, and check your divisions': (text) =>
+    text.replaceAll('total / ${count}', 'total / cast(${count} as real)'),
+  "Pass `match: 'partial'` to search for a text that is also an id or a key": (text) =>
+    text.replaceAll('{ search: prefix }', "{ search: prefix, match: 'partial' }"),
+  'Accept the risk before you purge a message that a saga waits for': (text) =>
+    text.replaceAll(
+      "action: 'dead-letters.purge', filter }",
+      "action: 'dead-letters.purge', filter, acceptRisk: true }",
+    ),
 }
 
 /** Applies every edit to a page, a program or a command. */
