@@ -1,3 +1,4 @@
+import { brotliDecompressSync } from 'node:zlib'
 import 'reflect-metadata'
 import type { RequestListener } from 'node:http'
 import { getRequestListener } from '@hono/node-server'
@@ -228,10 +229,11 @@ it('sends the first view in less than 65 kB', async () => {
   using server = await serve()
   const replies = await Promise.all(
     ['', '?read=access', '?read=overview'].map((query) =>
-      send(server.url + query, { 'accept-encoding': 'gzip' }),
+      send(server.url + query, { 'accept-encoding': 'gzip, deflate, br, zstd' }),
     ),
   )
   expect(replies.map(({ status }) => status)).toEqual([200, 200, 200])
+  expect(brotliDecompressSync(replies[0]?.bytes as Buffer).toString()).toContain('<title>Holdfast</title>')
   expect(Buffer.concat(replies.map(({ bytes }) => bytes)).length).toBeLessThan(65_000)
 })
 
