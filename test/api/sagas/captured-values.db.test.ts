@@ -1,12 +1,16 @@
 /** A compensation that has captured a random value would undo something else after a replay. */
 import { randomUUID } from 'node:crypto'
 import { Session } from 'node:inspector'
-import type { SagaContext } from 'holdfast'
+import type { JobDefinition, OwnTransaction, SagaContext } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { freshShop } from '../messages/shop.ts'
 
-type Code = (s: SagaContext, payments: Set<unknown>) => Promise<unknown>
+type Code = (
+  s: SagaContext,
+  payments: Set<unknown>,
+  child: JobDefinition<OwnTransaction, number, void>,
+) => Promise<unknown>
 
 let counter = 0
 
@@ -35,6 +39,16 @@ const RANDOM: Record<string, Code> = {
       await s.transaction('charge', () => void payments.add(paymentId), {
         compensate: () => void payments.delete(paymentId),
       })
+  },
+  'the second use of a helper': async (s, payments) => {
+    await charge(s, new Set(), 'deposit')
+    await charge(s, payments, randomUUID())
+  },
+  'a template in the compensation of a child': (s, payments, child) => {
+    const paymentId = randomUUID()
+    return s.child('charge', child, paymentId.length, {
+      compensate: () => void payments.delete(`refund ${paymentId}`),
+    })
   },
   's.tcc': (s, payments) => {
     const paymentId = randomUUID()
@@ -74,6 +88,17 @@ const DETERMINISTIC: Record<string, Code> = {
   },
   'an instance that differs in each run': (s, payments) =>
     charge(s, payments, new URL(`https://shop.test/${randomUUID()}`)),
+  "other words and members with the names of a step's timers": (s, payments) => {
+    const [start, took, now, result] = [Date.now(), Math.random(), new Date(), randomUUID()]
+    const context = { order: 'o-1', beganAtMs: Date.now() }
+    return s.step('charge', () => void payments.add([start, took, now, result, context]), {
+      compensate({ result }) {
+        // start the refund
+        const now = { took: 'start', note: `start of ${context.order}`, result }
+        payments.delete(now.took)
+      },
+    })
+  },
   'a value that contains itself': (s, payments) => {
     const order: { self?: object } = {}
     order.self = order
@@ -85,9 +110,10 @@ const shared: string[] = []
 async function run(code: Code) {
   const { hf } = await freshShop('sqlite')
   const payments = new Set<unknown>()
-  const saga = hf.saga('checkout', async (s) => void (await code(s, payments)))
+  const child = hf.job('charge', (id: number) => void payments.add(id))
+  const saga = hf.saga('checkout', async (s) => void (await code(s, payments, child)))
   const handle = await saga.start(hf, undefined)
-  await hf.worker([saga]).start()
+  await hf.worker([saga, child]).start()
   return { hf, handle, payments }
 }
 
