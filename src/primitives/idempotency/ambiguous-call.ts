@@ -15,7 +15,7 @@ import { causingTransaction } from './cause.ts'
 const PROBLEM =
   'this code can run again, so a call without tx must say how often it takes effect; ' +
   'once for this work: use the tx of its named transaction (transaction in a job, s.transaction in a saga); ' +
-  'once for an id: pass { id }; in every attempt: use the tx of hf.transaction. ' +
+  'once for an id: pass { id }, with another id for each item of a loop; in every attempt: use the tx of hf.transaction. ' +
   'If the call only got here through a shared queue or listener, wrap it in outside()'
 
 /**

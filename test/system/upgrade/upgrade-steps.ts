@@ -8,8 +8,8 @@ import { changelogSteps } from './changelog.ts'
 export const EDITS: Readonly<Record<string, (text: string) => string>> = {
   'Give an `id` to the starts, events and signals of jobs and steps': (text) =>
     text.replaceAll(
-      '(order) => mail.start(hf, order)',
-      `(order, { idempotencyKey }) => mail.start(hf, order, { id: \`mail-\${idempotencyKey}\` })`,
+      '(users) => Promise.all(users.map((user) => mail.start(hf, user)))',
+      `(users, job) => Promise.all(users.map((user) => mail.start(hf, user, { id: \`\${job.idempotencyKey} \${user.id}\` })))`,
     ),
   'Call functions that write through `tx`': (text) =>
     text.replaceAll("(tx) => db.query('select credit(", "(tx) => tx.query('select credit("),
@@ -48,7 +48,7 @@ export const EDITS: Readonly<Record<string, (text: string) => string>> = {
   'Give `holdfast id next` its keys': (text) =>
     text.replaceAll(/holdfast id next(?!.*--(?:key|multiplier|public-keys))/g, '$& --public-keys'),
   'On SQLite, repair numbers that were stored as text, and check your divisions': (text) =>
-    text.replaceAll('total / ${count}', 'total / cast(${count} as real)'),
+    text.replaceAll(/total \/ (\$\{count\})/g, 'total / cast($1 as real)'),
   "Pass `match: 'partial'` to search for a text that is also an id or a key": (text) =>
     text.replaceAll('{ search: prefix }', "{ search: prefix, match: 'partial' }"),
   'Accept the risk before you purge a message that a saga waits for': (text) =>
