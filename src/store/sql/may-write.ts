@@ -32,3 +32,10 @@ export function mayWrite(text: unknown): boolean {
   )
   return names.some((name) => !HARMLESS.has(name.toLowerCase()) && !/^pg_/i.test(name))
 }
+
+const ROW_LOCK = /\bfor\s+(?:no\s+key\s+|key\s+)?(?:update|share)\b/i
+
+/** True for a SELECT with FOR UPDATE or FOR SHARE. */
+export function locksRows(text: unknown): boolean {
+  return typeof text === 'string' && ROW_LOCK.test(text) && ROW_LOCK.test(stripQuoted(text, 'postgres'))
+}

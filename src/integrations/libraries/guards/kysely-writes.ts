@@ -10,6 +10,7 @@ import { watchManualTransactions } from '../manual-transactions.ts'
 import { watchOwnTransactions } from '../own-transactions.ts'
 import { wrapOnce } from '../wrap-once.ts'
 import { addRoot, originOn, rootsOf } from './outside-writes.ts'
+import { besideLentClients } from './pg-writes.ts'
 import { refusalOf, sendPast } from './stray-statements.ts'
 import { staleWriteError } from './unfenced-writes.ts'
 
@@ -59,7 +60,7 @@ function executeQuery(
   const origin = bypassedBy(executor)
   if (origin === undefined) return sendOn(executor)
   return sendPast(origin, text, {
-    send: () => sendOn(executor),
+    send: () => (isRoot ? besideLentClients(() => sendOn(executor)) : sendOn(executor)),
     borrow: (use) =>
       executor.provideConnection((connection) =>
         use({

@@ -1,6 +1,7 @@
 /** Finds the statements that a callback sends past its `tx` on `pg`, whichever library has lent the client. */
 import { expiryOf } from '../../../store/engine/deadline.ts'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../../store/engine/driver-statement.ts'
+import { sharedByCopies } from '../../../store/engine/shared-by-copies.ts'
 import type { Method } from '../../../store/orm/members.ts'
 import type { PgPoolLike } from '../../../store/postgres/postgres-client.ts'
 import { urgentConnections } from '../../../store/postgres/postgres-urgent.ts'
@@ -23,6 +24,18 @@ interface Client {
 
 type Send = (...given: unknown[]) => unknown
 
+/** The clients that callbacks have asked for, and not released yet. Each may come to hold a write back. */
+const lent = sharedByCopies('outsideWrites.lent', () => ({ count: 0 }))
+
+/**
+ * Sends a single statement for a callback. While clients are lent, it may use the pool's extra connection, because writes that
+ * are held back could otherwise fill the pool, and wait for the callback that waits for this statement.
+ */
+export function besideLentClients<T>(send: () => T): T {
+  const left = { scopes: [], holdsConnection: lent.count > 0, isLogger: false }
+  return runAsCallbackOf(Object.assign([], { left }), send)
+}
+
 /** Guards only `pool.query`, for a library that may take a connection in the asynchronous context of another request. */
 export function guardPgPoolQuery(root: object, pool: object): void {
   const roots = addRoot(pool, root)
@@ -35,9 +48,9 @@ export function guardPgPoolQuery(root: object, pool: object): void {
     if (!forbidsWrites(origin) || isStream(given[0])) return callOutside(call, self, given)
     return answer(given, (statement) =>
       sendPast(origin, textOf(statement[0]), {
-        send: async () => callOutside(call, self, statement),
+        send: async () => besideLentClients(() => call(self, statement)),
         async borrow(use) {
-          const client = await (pool as { connect(): Promise<Client> }).connect()
+          const client = await besideLentClients(() => (pool as { connect(): Promise<Client> }).connect())
           return use(connectionOf((...values) => client.query(...values), statement, true)).finally(() =>
             client.release(),
           )
@@ -50,9 +63,7 @@ export function guardPgPoolQuery(root: object, pool: object): void {
     // The callbacks that wait for `outside` may have filled the pool.
     const never = expiryOf(new AbortController().signal)
     const lending = runAsCallbackOf(undefined, () => urgentConnections(pool as PgPoolLike).connect(never))
-    const [callback] = given
-    if (typeof callback !== 'function') return lending
-    return void lending.then((client) => callback(undefined, client, client.release), callback as Send)
+    return answerConnect(lending, given[0])
   })
 }
 
@@ -63,12 +74,15 @@ export function guardPgPool(root: object, pool: object): void {
   wrap(pool, 'connect', (call, self, given) => {
     const origin = originOn(rootsOf.get(pool))
     if (origin === undefined) return callOutside(call, self, given)
-    const lend = (client: Client) => releaseInOrder(guardPgClient(client, origin))
-    const [callback] = given
-    if (typeof callback !== 'function') return (callOutside(call, self, given) as Promise<Client>).then(lend)
-    const guarded = (error: unknown, client?: Client, release?: unknown) =>
-      callback(error, client && lend(client), client?.release ?? release)
-    return callOutside(call, self, [guarded])
+    lent.count += 1
+    const lending = (callOutside(call, self, []) as Promise<Client>).then(
+      (client) => releaseInOrder(guardPgClient(client, origin)),
+      (error: unknown) => {
+        lent.count -= 1
+        throw error
+      },
+    )
+    return answerConnect(lending, given[0])
   })
 }
 
@@ -126,12 +140,24 @@ function guardPgClient(client: Client, origin: Origin): Client {
 /** A write that nobody awaits must not be sent after the pool has lent its client to somebody else. */
 function releaseInOrder(client: Client): Client {
   const { release } = client
+  let isReleased = false
   client.release = (error) => {
+    if (!isReleased) lent.count -= 1
+    isReleased = true
     const queue = queueOf(client)
     if (queue === undefined) release(error)
     else void queue.then(() => release(error))
   }
   return client
+}
+
+/** Answers in the form that the caller of a pool's `connect` expects. */
+function answerConnect(lending: Promise<Pick<Client, 'release'>>, callback: unknown): unknown {
+  if (typeof callback !== 'function') return lending
+  return void lending.then(
+    (client) => callback(undefined, client, client.release),
+    (error) => callback(error, undefined, () => {}),
+  )
 }
 
 function connectionOf(send: Send, statement: unknown[], isIdle: boolean): Connection<unknown> {

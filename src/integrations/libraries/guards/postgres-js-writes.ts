@@ -2,7 +2,7 @@
 
 import { sharedByCopies } from '../../../store/engine/shared-by-copies.ts'
 import { isWrite } from '../../../store/sql/is-write.ts'
-import { mayWrite } from '../../../store/sql/may-write.ts'
+import { locksRows, mayWrite } from '../../../store/sql/may-write.ts'
 import { noteStatement } from '../../../store/transaction/enclosing-scope.ts'
 import { forbidsWrites, type Origin } from '../../../store/transaction/outside/outside-write.ts'
 import type { PostgresJs } from '../postgres-js-transaction.ts'
@@ -57,7 +57,10 @@ function runQuery(query: Query, run: () => unknown): unknown {
   const stale = pool !== undefined && lostLock() !== undefined ? staleWriteError(textOf(query)) : undefined
   if (stale !== undefined) return query.reject(stale)
   const text = forbidsWrites(origin) ? textOf(query) : undefined
-  if (STREAMS.some((member) => Reflect.get(query, member)) || !(isWrite(text) || mayWrite(text))) {
+  if (
+    STREAMS.some((member) => Reflect.get(query, member)) ||
+    !(isWrite(text) || mayWrite(text) || locksRows(text))
+  ) {
     noteStatement()
     const refusal = refusalOf(origin, text)
     return refusal === undefined ? (queueOf(handler)?.then(run) ?? run()) : query.reject(refusal)

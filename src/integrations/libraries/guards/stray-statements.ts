@@ -11,7 +11,7 @@ import { driverErrorOf } from '../../../store/orm/driver-error.ts'
 import { engineOf } from '../../../store/orm/engine-of.ts'
 import { controlOf } from '../../../store/sql/control.ts'
 import { isWrite } from '../../../store/sql/is-write.ts'
-import { mayWrite } from '../../../store/sql/may-write.ts'
+import { locksRows, mayWrite } from '../../../store/sql/may-write.ts'
 import { noteStatement, runAsCallbackOf } from '../../../store/transaction/enclosing-scope.ts'
 import {
   forbidsWrites,
@@ -53,7 +53,8 @@ export function sendPast<T>(origin: Origin | undefined, text: unknown, route: Ro
   if (!forbidsWrites(origin)) return route.send()
   const { name: dialect } = origin.store.dialect
   if (isWrite(text, dialect)) return holdWrite(origin, strayWriteError(origin, text), route.send)
-  if (dialect === 'postgres' && mayWrite(text)) return sendUnlessItWrites(origin, text, route)
+  if (dialect === 'postgres' && (mayWrite(text) || locksRows(text)))
+    return sendUnlessItWrites(origin, text, route)
   noteStatement()
   return route.send()
 }
@@ -75,14 +76,15 @@ async function sendUnlessItWrites<T>(origin: Origin, text: unknown, { send, borr
   // A COMMIT in the text would end the trial.
   if (borrow === undefined || controlOf(text, 'postgres') !== undefined)
     return holdWrite(origin, refusal, send)
+  async function tryOn(connection: Connection<T>): Promise<{ readonly result: T } | undefined> {
+    if (connection.isIdle || (await connection.run(IS_IN_TRANSACTION)) === 0)
+      return mayWrite(text) ? tryAlone(origin, connection) : { result: await connection.send() }
+    // The transaction is about to write these rows. If it locked them now, it could block the callback that it waits for.
+    if (locksRows(text)) return { result: await holdWrite(origin, refusal, connection.send) }
+    return { result: await tryInTransaction(origin, refusal, connection) }
+  }
   // The guards on the layers below must not see the trial as a stray statement of its own.
-  const tried = await runAsCallbackOf(undefined, () =>
-    borrow(async (connection) =>
-      connection.isIdle || (await connection.run(IS_IN_TRANSACTION)) === 0
-        ? tryAlone(origin, connection)
-        : { result: await tryInTransaction(origin, refusal, connection) },
-    ),
-  )
+  const tried = await runAsCallbackOf(undefined, () => borrow(tryOn))
   return tried === undefined ? holdWrite(origin, refusal, send) : tried.result
 }
 

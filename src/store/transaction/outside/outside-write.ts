@@ -100,7 +100,9 @@ export async function holdWrite<T>(origin: Origin, refusal: Error, send: () => T
   waiting.add(release)
   let { statements } = origin
   const timer = setInterval(() => {
-    const isBusy = origin.hasEnded ? !outlived.has(origin) : origin.statements > statements || origin.busy
+    const isBusy = origin.hasEnded
+      ? !outlived.has(origin)
+      : origin.statements > statements || origin.isWorking
     statements = origin.statements
     if (!isBusy && waiting.delete(release)) released.reject(refuseWrite(origin, refusal))
   }, WAIT_MS)

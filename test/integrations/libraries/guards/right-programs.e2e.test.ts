@@ -222,6 +222,22 @@ const PROGRAMS: Record<string, Program> = {
         await db.insert(tx, 1)
       }),
   },
+  'does not await a transaction that locks a row which it changes too': {
+    ids: [1, 2],
+    needsServer: true,
+    async run({ db, transaction, write, detach }) {
+      await write(1)
+      await transaction(async (tx) => {
+        const listener = async (own: Foreign) => {
+          await db.raw(own, 'select * from item for update')
+          await db.insert(own, 2)
+        }
+        detach(Promise.resolve(db.transaction(listener)))
+        await sleep(100)
+        await db.raw(tx, "update item set note = 'changed'")
+      })
+    },
+  },
   'logs more lines than the pool has connections, and then reads through the root object': {
     ids: upTo(3 * POOL_SIZE),
     needsServer: true,
@@ -408,6 +424,34 @@ describe.each(setups.filter(({ name }) => name !== 'custom'))('$version $name on
       expect([await on.ids(), on.errors]).toEqual([[2], []])
     })
   }
+
+  if (setup.driver === 'pg' && /^(pg|drizzle|kysely)/.test(setup.name))
+    it("reads through the root object although its listeners' transactions fill the pool", async () => {
+      const { db, hf } = on
+      const listeners: PromiseLike<unknown>[] = []
+      const request = (id: number) =>
+        hf.transaction(async () => {
+          listeners.push(db.transaction((own) => db.insert(own, id)))
+          await sleep(20)
+          await db.raw(db.root, 'select count(*) from item')
+        })
+      await Promise.all(upTo(4 * POOL_SIZE).map(request))
+      await Promise.all(listeners)
+      expect([await on.ids(), on.errors]).toEqual([upTo(4 * POOL_SIZE), []])
+    })
+
+  if (setup.driver === 'pg')
+    it("keeps a logger's line while one slow statement runs on tx", async () => {
+      shortenWait(300)
+      const { db, hf } = on
+      let logged: unknown
+      await hf.transaction(async (tx) => {
+        logged = db.raw(rootOf(db), 'insert into item (id) values (1)')
+        await db.raw(tx, 'select 1 from pg_sleep(1)')
+      })
+      await logged
+      expect([await on.ids(), on.errors]).toEqual([[1], []])
+    })
 
   if (setup.name === 'prisma')
     it('keeps the rows of an audit extension', async () => {
