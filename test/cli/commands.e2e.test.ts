@@ -49,7 +49,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
   it('concurrent runs of migrate create the tables only once', async () => {
     const outcomes = await Promise.all([1, 2, 3].map(() => holdfast(['migrate', '--store', store, '--json'])))
     expect(outcomes.map((o) => [o.code, o.err])).toEqual(outcomes.map(() => [0, '']))
-    expect(outcomes.flatMap((o) => o.json().steps).sort()).toEqual(['version 1', 'version 2'])
+    expect(outcomes.flatMap((o) => o.json().steps).sort()).toEqual(['version 1', 'version 2', 'version 3'])
     const again = await holdfast(['migrate', '--dry-run', '--store', store])
     expect([again.code, again.out]).toEqual([0, expect.stringMatching(/up to date/)])
   })
@@ -60,7 +60,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
     const { findings, ok } = json()
     expect(ok).toBe(true)
     expect(findings.filter((f: { level: string }) => f.level === 'problem')).toEqual([])
-    expect(findings).toContainEqual({ check: 'schema', level: 'ok', found: 'schema version 2 of 2' })
+    expect(findings).toContainEqual({ check: 'schema', level: 'ok', found: 'schema version 3 of 3' })
   })
 
   it('status shows an empty store', async () => {
@@ -117,7 +117,7 @@ describe.each(Object.entries(stores))('the command line on %s', (kind, fresh) =>
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])
-    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*schema version 99 of 2/)])
+    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*schema version 99 of 3/)])
   })
 
   it('reports dropped tables instead of an empty backlog', async () => {
