@@ -78,6 +78,21 @@ describe.each(['PostgreSQL', ...sqliteDrivers] as const)('on %s', (driver) => {
   })
 })
 
+it.each([
+  ['an object', {}, /no objects/],
+  ['a promise', Promise.resolve(1), /no objects/],
+  ['a function', () => 1, /no objects/],
+  ['an invalid date', new Date(Number.NaN), /date is invalid/],
+  ['a large bigint', 2n ** 63n, /64 bits/],
+])('rejects %s as the first parameter, instead of shifting the others', async (_, value, message) => {
+  const { hf } = await freshShop('sqlite')
+  await hf.transaction((tx) => tx.execute(sql`create table sale (meta, customer, cents)`))
+  await expect(
+    hf.transaction((tx) => tx.execute(sql`insert into sale values (${value as never}, ${'ada'}, ${650})`)),
+  ).rejects.toMatchObject({ code: 'PAYLOAD_INVALID', message: expect.stringMatching(message) })
+  expect(await hf.transaction((tx) => tx.query(sql`select * from sale`))).toEqual([])
+})
+
 it.each(['shop.db', ':memory:'])(
   'runs jobs in %s although its connection returns rows as arrays',
   async (name) => {
