@@ -53,6 +53,26 @@ describe.each(inThisRun(storeKinds))('an erasure on %s', (kind) => {
     expect(await writeNote(hf, key)).toBe('DATA_ERASED')
   })
 
+  it("keeps the results of once in a scope that contains a pending job's subject", async () => {
+    await using db = await freshHoldfast(kind, { log: silentLog })
+    const { hf } = db
+    const amounts: number[] = []
+    const refund = hf.job(
+      'refund',
+      async (customer: string) => {
+        const amount = await hf.once({ scope: `refund/${customer}`, idempotencyKey: 'amount' }, () => 650)
+        if (amounts.push(amount) === 1) throw new Error('the bank is down')
+      },
+      { ...later, ...ofCustomer },
+    )
+    await refund.start(hf, 'ada')
+    const worker = hf.worker([refund])
+    await worker.drain()
+    await expect(erase(hf, { onceScope: 'refund/ada' })).rejects.toMatchObject({ code: 'ERASURE_INCOMPLETE' })
+    await advance(worker, 3_600_000)
+    expect(amounts).toEqual([650, 650])
+  })
+
   it('keeps the results of once for a pending event', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db

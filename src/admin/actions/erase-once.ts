@@ -92,14 +92,17 @@ export async function eraseResults(
   return true
 }
 
-/** Names an unfinished item that has the filter's subject, the scope as its subject, or a result in the scope. */
+/**
+ * Names an unfinished item that has a result in the scope, or whose subject is the filter's, the scope, or a part of it, as in
+ * `refund/customer-7`. A subject that only looks the same delays the erasure, and loses nothing.
+ */
 async function findUserOfScope(
   tx: Transaction,
   filter: EraseFilter,
   caller: Caller,
 ): Promise<string | undefined> {
   const scope = filter.onceScope as string
-  const subjects = [scope, filter.subject ?? scope]
+  const subjects = [scope, ...scope.split(/[/: ]/), filter.subject ?? scope]
   return findUnfinished(tx, { subjects, ids: await findWorkOfScope(tx, scope) }, caller)
 }
 
