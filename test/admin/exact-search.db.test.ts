@@ -78,6 +78,20 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
     expect((await admin.work({ filter: { search: 'order-46', state: 'failed' } }))?.items).toEqual([])
   })
 
+  it.each(['work.purge', 'dead-letters.purge', 'locks.release'])(
+    'does not turn to similar keys if %s is repeated',
+    async (action) => {
+      const { hf, admin } = await open()
+      await using locks = createLocks(hf)
+      for (const key of KEYS) await locks.acquire(key, { ttlMs: HOUR_MS / 10 })
+      const run = (filter: object) => admin.run({ action, filter } as ActionRequest, ANN)
+      expect((await run({ search: 'order-46' })).ids).toHaveLength(1)
+      await expect(run({ search: 'order-46' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+      expect((await run({ search: 'order-46', match: 'exact' })).ids).toEqual([])
+      expect((await run({ search: 'order-46', match: 'partial' })).ids).toHaveLength(2)
+    },
+  )
+
   it.each(['she said "hi"', 'C:\\temp', 'Grüße an "alle"'])('finds %s in an input', async (text) => {
     const { hf } = await freshShop(kind)
     const { id } = await hf.job('mail', (_text: string) => {}).start(hf, `and ${text}!`)

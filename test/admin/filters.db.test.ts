@@ -20,7 +20,7 @@ describe.each(inThisRun(storeKinds))('the filters of operators on %s', (kind) =>
     const retry = async (filter: object) =>
       (await admin.run({ action: 'messages.retry', filter }, ANN)).ids.length
     expect(await retry({ state: 'blocked' })).toBe(0)
-    expect(await retry({ state: 'parked', search: '"ADA"' })).toBe(1)
+    expect(await retry({ state: 'parked', search: '"ADA"', match: 'partial' })).toBe(1)
     await admin.run({ action: 'messages.give-up', filter: { key: 'bob' } }, ANN)
     const { items = [] } = (await admin.messages({ filter: { state: 'parked' } })) ?? {}
     expect(Object.fromEntries(items.map(({ key, request }) => [key, request]))).toEqual({
@@ -28,7 +28,7 @@ describe.each(inThisRun(storeKinds))('the filters of operators on %s', (kind) =>
       bob: 'give-up',
       eve: null,
     })
-    expect(await retry({ ids: items.map(({ id }) => id), search: '"eve"' })).toBe(1)
+    expect(await retry({ ids: items.map(({ id }) => id), search: '"eve"', match: 'partial' })).toBe(1)
     expect(await retry({ key: 'bob' })).toBe(0)
   })
 
@@ -48,7 +48,7 @@ describe.each(inThisRun(storeKinds))('the filters of operators on %s', (kind) =>
 
     await using locks = createLocks(hf)
     await locks.acquire('menu-import')
-    const release = { action: 'locks.release', filter: { search: 'MENU' } } as const
+    const release = { action: 'locks.release', filter: { search: 'MENU', match: 'partial' } } as const
     expect((await admin.run(release, { ...ANN, dryRun: true })).ids).toEqual(['menu-import'])
   })
 

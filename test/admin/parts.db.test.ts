@@ -125,7 +125,7 @@ describe.each(inThisRun(storeKinds))('admin operations on %s', (kind) => {
       const share = (name: string) => locks.acquireShared(name)
       for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
       const replaced = await share('order c')
-      const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
+      const plan = await operations.plan({ action, filter: { search: 'order ', match: 'partial' } }, ANN)
       expect(plan.count).toEqual(exactly(3))
       await replaced.release()
       for (const name of ['order b', 'order c', 'order d']) await share(name)

@@ -23,7 +23,7 @@ it("applies each saga's redaction rules to the audit log, as on the saga's page"
     payload: 'hidden plan',
   } as const
   await admin.act(await admin.plan(request, ADA), ADA)
-  await admin.run({ action: 'work.cancel', filter: { search: 'hidden search' } }, ADA)
+  await admin.run({ action: 'work.cancel', filter: { search: 'hidden search', match: 'partial' } }, ADA)
 
   const origins = new Set<string>()
   const redacted = createAdmin(hf, {

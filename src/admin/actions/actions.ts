@@ -21,6 +21,7 @@ import type { Store } from '../../store/store.ts'
 import type { ActionBatch, ActionPlan, ActionReport, ActionRequest, ItemResult } from '../model.ts'
 import { COUNT_MAX, type Context, capped, exactReader, storeIn } from '../paging/reader.ts'
 import { readFailures } from '../queries/failures.ts'
+import { selectHolders } from '../queries/locks.ts'
 import { withMatch } from '../search/exact-match.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
 import type { Item, Targets } from './items.ts'
@@ -171,16 +172,27 @@ export async function runAction(
   }
 }
 
-/** Later batches select their items again, and must not widen the search once its exact matches are gone. */
-async function withDecidedMatch({ read }: Context, request: ActionRequest): Promise<ActionRequest> {
-  const family = request.action.split('.')[0]
-  if (!('search' in request.filter) || family === 'locks') return request
+/**
+ * An action only selects everything that contains its text if it asks for that. Otherwise a repeated purge of `order-46`,
+ * or a later batch of the first one, would go on to `order-460`.
+ */
+async function withDecidedMatch(context: Context, request: ActionRequest): Promise<ActionRequest> {
+  const { action, filter } = request
+  if (!('search' in filter) || !filter.search?.trim() || filter.match !== undefined) return request
+  const exact = { ...filter, match: 'exact' } as const
+  const family = action.split('.')[0]
   const list = family === 'messages' || family === 'dead-letters' ? family : 'work'
-  const { filter } = request
-  return {
-    ...request,
-    filter: (await read((reader) => withMatch(reader, list, filter))) ?? filter,
-  } as ActionRequest
+  const isMissing =
+    family === 'locks'
+      ? (await selectHolders(context, { search: filter.search, match: 'exact' })).locks.length === 0
+      : (await context.read((reader) => withMatch(reader, list, filter)))?.match === 'partial'
+  if (!isMissing) return { ...request, filter: exact } as ActionRequest
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: action,
+    problems: [
+      "no id or key equals search; pass match: 'partial' to select everything that contains it, or 'exact' to select nothing then",
+    ],
+  })
 }
 
 async function labelled(targets: Targets, results: ItemResult[]): Promise<ItemResult[]> {

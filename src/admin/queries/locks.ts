@@ -65,13 +65,7 @@ export async function selectHolders(context: Context, { name, holder, search = '
     name === undefined
       ? await listLocks(context, search, COUNT_MAX)
       : { locks: await readNamed(context, name), note: null }
-  const namesOf = (lock: { name: string; holders: readonly { holder: string }[] }) => [
-    lock.name,
-    ...lock.holders.map((entry) => entry.holder),
-  ]
-  const isExact =
-    search !== '' &&
-    (match === undefined ? held?.some((lock) => namesOf(lock).includes(search)) : match === 'exact')
+  const isExact = search !== '' && match === 'exact'
   const matches = (...names: string[]) => (isExact ? names.includes(search) : matchesSearch(search, ...names))
   const locks = (held ?? []).map((lock) => ({
     name: lock.name,
