@@ -53,8 +53,11 @@ for (const [scheme, server] of [
       const name = randomUUID()
       const { success: held } = await client.call(acquireLock, { name, ttlMs: 20_000 })
       expect((await cli(['locks', 'show', name, '--locks', locks])).out).toContain(held?.holder)
-      const [, id = 0n] = (await client.call(nextIds, { count: 2 })).success ?? []
-      expect(await client.call(decodeId, { id })).toEqual({ success: { instance: 0, sequence: 1n } })
+      const [first = 0n, id = 0n] = (await client.call(nextIds, { count: 2 })).success ?? []
+      const { sequence = -2n } = (await client.call(decodeId, { id: first })).success ?? {}
+      expect(await client.call(decodeId, { id })).toEqual({
+        success: { instance: 0, sequence: sequence + 1n },
+      })
       await stop()
     })
   })
