@@ -50,7 +50,7 @@ describe('work that is started again after a failover', () => {
       keys.add(idempotencyKey)
       await transaction('charged', write('charged'))
     })
-    const start = (tx: OwnTransaction | typeof hf) => charge.start(tx, 'order').then(() => {})
+    const start = (tx: OwnTransaction) => charge.start(tx, 'order').then(() => {})
     const events = { placed: z.string(), billed: z.string() }
     const orders = hf.topic('orders', { events, key: (id) => id })
     const billing = orders.consumer('billing', {
@@ -60,9 +60,11 @@ describe('work that is started again after a failover', () => {
           .then<unknown>(() => (id === 'a handler' ? start(tx) : orders.publish(tx, 'billed', id))),
       billed: start,
     })
-    const job = hf.job('job', (_: unknown, { transaction }) =>
-      lagging.pass().then(() => (cause === 'a job' ? start(hf) : transaction('start', start))),
-    )
+    const job = hf.job('job', async (_: unknown, { transaction, idempotencyKey }) => {
+      await lagging.pass()
+      if (cause === 'a job') await charge.start(hf, 'order', { id: idempotencyKey })
+      else await transaction('start', start)
+    })
     const saga = hf.saga('saga', (s) =>
       s.step('wait', lagging.pass).then(() => s.transaction('start', start)),
     )
@@ -106,8 +108,8 @@ describe.for(['job', 'step'])('a write that a %s makes through hf', (caller) => 
       transaction: () => hf.transaction(write('written')),
       'a transaction with another role': () => hf.transaction(asRole),
       'a read-only transaction': () => hf.transaction((tx) => tx.execute('set transaction read only')),
-      start: () => follow.start(hf, undefined),
-      publish: () => orders.publish(hf, 'placed', 'a'),
+      start: (id) => follow.start(hf, undefined, { id }),
+      publish: (id) => orders.publish(hf, 'placed', 'a', { id }),
       updateVersioned: () => updateVersioned(hf, 'account', { id: 1 }, '1', { note: 'written' }),
     }
     let attempts = 0
