@@ -369,7 +369,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   it('reports an invalid parameter as a Holdfast error', async () => {
     for (const value of [{ a: 1 }, 2n ** 70n]) {
       const failed = await put(store, value as never).catch((e: unknown) => e)
-      expect(failed).toMatchObject({ outcome: 'not-applied', code: 'STATEMENT_FAILED' })
+      expect(failed).toMatchObject({ outcome: 'not-applied', code: 'PAYLOAD_INVALID' })
     }
     expect(await store.query('select * from item')).toEqual([])
   })
