@@ -363,6 +363,7 @@ const SUBJECTS: readonly Subject[] = [
       history: [options()],
       deadLetters: [options()],
       work: [options()],
+      workCounts: [options()],
       conflicts: [options()],
       audit: [options()],
       run: [{ ...required(ACTION), alias: 'reset' }, required({ actor: 'ada' })],
