@@ -25,7 +25,7 @@ async function throughReplica(schema: z.ZodType, value: object): Promise<unknown
   const plain = createReplica(old.hf, { ...member, collections: { order: { merge } } })
   const checked = createReplica(hf, { ...member, collections: { order: { merge, schema } } })
   for (const key of ['updated', 'replaced']) await plain.put(old.hf, 'order', key, value)
-  await checked.put(hf, 'order', 'replaced', value)
+  await checked.put(hf, 'order', 'replaced', value, { onUnknownFields: 'keep' })
   await checked.update(hf, 'order', 'updated', (order) => order)
   return (await plain.get('order', 'updated')).value
 }
