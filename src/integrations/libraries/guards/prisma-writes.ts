@@ -17,7 +17,7 @@ import { watchOwnTransactions } from '../own-transactions.ts'
 import { idOf, type PrismaHandle, type PrismaRequest } from '../prisma-transaction.ts'
 import { wrap } from '../wrap-once.ts'
 import { addRoot, originOn } from './outside-writes.ts'
-import { sendPast, strayWriteError } from './stray-statements.ts'
+import { isTrialStatement, sendPast, strayWriteError } from './stray-statements.ts'
 import { lostLock } from './unfenced-writes.ts'
 
 const MODEL_WRITE = /^(?:create|update|upsert|delete)/
@@ -72,7 +72,7 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
     const own = kind === 'itx' ? opened.get(id) : undefined
     const origin = kind === 'itx' ? own?.origin : originOn(roots)
     noteStatement()
-    if (!forbidsWrites(origin)) return sendNow()
+    if (!forbidsWrites(origin) || isTrialStatement(textOf(request))) return sendNow()
     const refusal = writes(request, database)
       ? strayWriteError(origin, undefined, nameOf(request))
       : undefined

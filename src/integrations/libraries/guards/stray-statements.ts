@@ -43,6 +43,11 @@ const IS_IN_TRANSACTION = '/*NO LOAD BALANCE*/select 1 where now() <> statement_
 const HAS_WRITTEN = '/*NO LOAD BALANCE*/select 1 where pg_current_xact_id_if_assigned() is not null'
 const FAIL_TRANSACTION = "do $$ begin raise 'Holdfast has refused a write of this transaction'; end $$"
 
+/** True for the statements of a trial itself. A guard that knows its origin by the transaction must let them pass. */
+export function isTrialStatement(text: unknown): boolean {
+  return text === IS_IN_TRANSACTION || text === HAS_WRITTEN || text === FAIL_TRANSACTION
+}
+
 /** A trial may need a row that the callback has locked. It must give up before it causes a deadlock. */
 const LIMIT_LOCK_WAIT = 'set local lock_timeout = 200'
 const LOCK_NOT_AVAILABLE = '55P03'
