@@ -6,7 +6,8 @@
  * context cannot tell the two apart, so the write is held back until the callback shows which it is:
  *
  * - The callback and its transaction end, with any outcome. It has not waited, and the write is sent.
- * - The callback neither ends nor sends a statement for `WAIT_MS`. It may be waiting, and the write is refused.
+ * - The callback neither ends nor sends a statement for `WAIT_MS`. It may be waiting, and the write is refused. So are
+ *   all others that are held back for it, because the first error would end a `Promise.all` and release the rest.
  *
  * The write is never redirected to `tx`, because it may be meant to survive a rollback.
  *
@@ -42,9 +43,15 @@ const PROBLEMS = {
     'or wrap it in outside() if it may repeat, or belongs to other work, such as a logger or a shared queue',
 }
 
+interface HeldWrite {
+  send(): Promise<unknown>
+  refuse(): void
+}
+
 interface HeldWrites {
-  /** Each function sends one write. */
-  readonly waiting: Set<() => Promise<unknown>>
+  readonly waiting: HeldWrite[]
+  /** Runs while a write is waiting. */
+  timer?: ReturnType<typeof setInterval>
   hasTransactionEnded: boolean
 }
 
@@ -90,27 +97,36 @@ export async function holdWrite<T>(origin: Origin, refusal: Error, send: () => T
   if (!forbidsWrites(origin)) return await send()
   // Without `atEnd`, as in a merge function inside the application's own transaction, nothing would release the write.
   if ('refuse' in origin || origin.atEnd === undefined) throw refuseWrite(origin, refusal)
-  const { waiting } = held.getOrInsertComputed(origin, () => startHolding(origin))
+  const writes = held.getOrInsertComputed(origin, () => startHolding(origin))
   const released = Promise.withResolvers<void>()
   const sent = released.promise.then(send)
-  function release(): Promise<unknown> {
-    released.resolve()
-    return sent
-  }
-  waiting.add(release)
-  let { statements } = origin
-  const timer = setInterval(() => {
-    const isBusy = origin.hasEnded
-      ? !outlived.has(origin)
-      : origin.statements > statements || origin.isWorking
-    statements = origin.statements
-    if (!isBusy && waiting.delete(release)) released.reject(refuseWrite(origin, refusal))
+  if (writes.waiting.length === 0) writes.timer = refuseWhenSilent(origin, writes)
+  writes.waiting.push({
+    send() {
+      released.resolve()
+      return sent
+    },
+    refuse: () => released.reject(refuseWrite(origin, refusal)),
+  })
+  return await sent
+}
+
+function refuseWhenSilent(scope: OwnScope, writes: HeldWrites): ReturnType<typeof setInterval> {
+  let { statements } = scope
+  return setInterval(() => {
+    const isBusy = scope.hasEnded ? !outlived.has(scope) : scope.statements > statements || scope.isWorking
+    statements = scope.statements
+    if (!isBusy) for (const write of takeWaiting(writes)) write.refuse()
   }, WAIT_MS)
-  return await sent.finally(() => clearInterval(timer))
+}
+
+function takeWaiting(writes: HeldWrites): HeldWrite[] {
+  clearInterval(writes.timer)
+  return writes.waiting.splice(0)
 }
 
 function startHolding(scope: OwnScope): HeldWrites {
-  const writes: HeldWrites = { waiting: new Set(), hasTransactionEnded: scope.hasEnded }
+  const writes: HeldWrites = { waiting: [], hasTransactionEnded: scope.hasEnded }
   if (!scope.hasEnded)
     scope.atEnd?.push(async () => {
       writes.hasTransactionEnded = true
@@ -124,9 +140,7 @@ async function releaseWrites(scope: OwnScope): Promise<void> {
   const writes = held.get(scope)
   if (!writes?.hasTransactionEnded || outlived.has(scope)) return
   held.delete(scope)
-  const released = [...writes.waiting]
-  writes.waiting.clear()
-  await Promise.allSettled(released.map((release) => release()))
+  await Promise.allSettled(takeWaiting(writes).map((write) => write.send()))
 }
 
 /**

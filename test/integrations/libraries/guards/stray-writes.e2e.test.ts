@@ -25,6 +25,20 @@ describe.each(setups.filter(({ name }) => name !== 'custom'))('$version $name on
     expect([await on.ids(), on.errors]).toEqual([[], [expect.stringMatching(/refused a write.*outside\(/)]])
   })
 
+  it('refuses every write of a Promise.all, so that none is sent after the rollback', async () => {
+    shortenWait()
+    const { db, hf } = on
+    const rootOf = () => (setup.name === 'mikro-orm' ? db.root.fork() : db.root)
+    const writes: Promise<unknown>[] = []
+    const writing = hf.transaction(() => {
+      for (const id of [1, 2, 3]) writes.push((async () => db.insert(rootOf(), id))())
+      return Promise.all(writes)
+    })
+    await expect(writing).rejects.toThrow('outside the transaction')
+    await Promise.allSettled(writes)
+    expect(await on.ids()).toEqual([])
+  })
+
   if (!hasServer(setup))
     it('refuses what a callback awaits in outside, because it has the only connection that can write', async () => {
       shortenWait()
