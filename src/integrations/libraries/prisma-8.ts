@@ -9,6 +9,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { isPgPool, watchPgPool } from './drivers.ts'
 import { guardPgPool } from './guards/pg-writes.ts'
+import { guardPrisma8 } from './guards/prisma-8-writes.ts'
 import { watchBegins } from './hidden-client.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 import { needsSharedPool, type Prisma8, trackTransactions } from './prisma-8-transaction.ts'
@@ -39,7 +40,11 @@ export function connectPrisma8<Tx>(client: unknown, options: AdapterOptions<Tx> 
     database: 'postgres',
     root: db,
     watchPool: () => watchPgPool(pool),
-    transaction: (work) => db.transaction(work),
+    transaction: (work) =>
+      db.transaction((tx) => {
+        guardPrisma8(db)
+        return work(tx)
+      }),
     clientOf: (tx) => of(tx).client,
     // Holdfast may check that the connection is alive at any time, even during a nested transaction.
     query: (tx, statement) =>

@@ -33,8 +33,6 @@ interface Program {
   readonly ids: readonly number[]
   /** True if it needs several connections, or PostgreSQL's functions. */
   readonly needsServer?: true
-  /** The library with which it times out, as docs/how-to/your-library.md says. */
-  readonly timesOutWith?: string
   run(world: World): Promise<unknown>
 }
 
@@ -243,7 +241,6 @@ const PROGRAMS: Record<string, Program> = {
   'logs more lines than the pool has connections, and then reads through the root object': {
     ids: upTo(3 * POOL_SIZE),
     needsServer: true,
-    timesOutWith: 'prisma 8',
     run: async ({ transaction, send, detach }) =>
       transaction(async () => {
         for (const id of upTo(3 * POOL_SIZE)) detach(send(`insert into item (id) values (${id})`))
@@ -338,9 +335,7 @@ describe.each(setups.filter(({ name }) => name !== 'custom'))('$version $name on
     await Promise.all(detached)
   }
 
-  const programs = Object.entries(PROGRAMS).filter(
-    ([, { needsServer, timesOutWith }]) => (hasServer(setup) || !needsServer) && timesOutWith !== setup.name,
-  )
+  const programs = Object.entries(PROGRAMS).filter(([, { needsServer }]) => hasServer(setup) || !needsServer)
 
   if (!isSynchronous(setup))
     it.for(programs)('keeps the effects of a program that %s', async ([, program]) => {
