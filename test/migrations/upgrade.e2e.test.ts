@@ -66,8 +66,11 @@ async function expectCurrent(url: string): Promise<void> {
   expect(await shapeOf(url)).toEqual(newShapes.get(isSqlite(url)))
 }
 
-describe.each(Object.entries(MIGRATORS))('%s', (_, migrate) => {
-  it.each(dumps)('upgrades %s, and changes nothing the second time', async (dump) => {
+describe.each(Object.entries(MIGRATORS))('%s', (name, migrate) => {
+  const isComplete = name === 'hf.migrate()' || !process.env.HOLDFAST_TEST_SHORT
+  const wanted = dumps.filter((dump) => isComplete || dump.startsWith(OLDEST))
+
+  it.each(wanted)('upgrades %s, and changes nothing the second time', async (dump) => {
     const url = await restored(dump)
     const rows = await rowsOf(url)
     for (const _run of [1, 2]) {
@@ -141,7 +144,8 @@ describe.each(DIALECTS)('on %s', (dialect) => {
   it('finishes after a kill before any statement', async () => {
     const fixture = fileURLToPath(new URL('killed.mjs', import.meta.url))
     const versions = new Set<unknown>()
-    for (let statement = 1, isKilled = true; isKilled; statement++) {
+    const step = process.env.HOLDFAST_TEST_SHORT ? 5 : 1
+    for (let statement = 1, isKilled = true; isKilled; statement += step) {
       const url = await oldest()
       await addSchedules(url)
       const { signal, status, stderr } = spawnSync(process.execPath, [fixture, url, String(statement)])

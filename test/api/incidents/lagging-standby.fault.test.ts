@@ -1,6 +1,7 @@
 /**
  * The database loses its latest commits while workers live on, and remember them. PostgreSQL fails over to a real
  * standby, and an SQLite file is restored.
+ * @module-tag slow
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { once } from 'node:events'

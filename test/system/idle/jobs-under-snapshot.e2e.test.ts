@@ -1,4 +1,7 @@
-/** While a backup keeps an old snapshot open, the poll for jobs and sagas starts at a floor. */
+/**
+ * While a backup keeps an old snapshot open, the poll for jobs and sagas starts at a floor.
+ * @module-tag slow
+ */
 import { once } from 'node:events'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { endLeases, LONG_TTL_MS } from '#support/leases'

@@ -1,4 +1,7 @@
-/** Tries each limit in the reference's table from both sides, in a process with a heap of 256 MB. */
+/**
+ * Tries each limit in the reference's table from both sides, in a process with a heap of 256 MB.
+ * @module-tag slow
+ */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'

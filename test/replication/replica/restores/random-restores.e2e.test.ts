@@ -160,7 +160,9 @@ async function contentOf({ site }: Member): Promise<string> {
     .join()
 }
 
-it.for(Array.from({ length: casesOf(4) }, (_, n) => SEED * 1_000 + n))(
+const RUNS = casesOf(process.env.HOLDFAST_TEST_SHORT ? 1 : 4)
+
+it.for(Array.from({ length: RUNS }, (_, n) => SEED * 1_000 + n))(
   'members converge, bring no deleted record back, and log each write that loses, with seed %i',
   async (seed) => {
     const run = new Run(await openFleet('sqlite'), seed)
