@@ -18,6 +18,8 @@
  *   holder reads all key queue names before it subscribes.
  * - If a message arrives while the last page is being read, the key queue is not removed, because the read
  *   may have missed the new row.
+ * - No key queue is removed before the first deliveries. They would wait behind its last page in memory, and
+ *   RabbitMQ deletes a message that too many short-lived workers have returned.
  *
  * If a statement fails, the subscription ends. The next subscription rebuilds the key queues and their retry
  * times from the rows.
@@ -25,7 +27,6 @@
 
 import { setMaxListeners } from 'node:events'
 import { orAbort } from '../../core/time/abort.ts'
-import { RETRY_AFTER_MAX_MS } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
@@ -81,6 +82,8 @@ interface ParkingOptions {
   readonly store: Store
   readonly place: ParkingPlace
   readonly lease: LeaseEpoch
+  /** Aborts a write, because the lease is lost or the worker has no time left. */
+  readonly signal: AbortSignal
   /** Limits how many parked keys are retried concurrently, so that some handlers stay free for other keys. */
   readonly turns: PrioritySemaphore
   /**
@@ -99,8 +102,11 @@ export class Parking {
   readonly #keyQueues = new Map<string, ParkedKeyQueue>()
   readonly #closed = new AbortController()
   #unwritten: ParkedWrite[] = []
-  /** Resolves when all messages added so far are written, or when `close` has aborted the write. */
+  /** Resolves when all messages added so far are written, or a write has failed. */
   #written: Promise<void> = Promise.resolve()
+  #hasFailed = false
+  /** Set until the attempt to subscribe has ended. */
+  #subscribing: PromiseWithResolvers<void> | undefined = Promise.withResolvers()
   #sequence: bigint
   #opened = 0
   #resumed = 0
@@ -135,13 +141,19 @@ export class Parking {
     stored: readonly StoredKeyQueue[],
     { hasCrashed, wasUsed }: { hasCrashed: boolean; wasUsed: boolean },
   ): void {
-    for (const { key_queue: keyQueue, last, wait_ms, is_asked } of stored) {
+    for (const { key_queue: keyQueue, last, wait_ms, asked_ms } of stored) {
       if (BigInt(last) > this.#sequence) this.#sequence = BigInt(last)
-      const maxWaitMs = Math.max(this.#options.maxWaitMs, Number(is_asked) * RETRY_AFTER_MAX_MS)
+      const maxWaitMs = Math.max(this.#options.maxWaitMs, Number(asked_ms))
       const waitMs = Math.min(Math.max(0, Number(wait_ms)), maxWaitMs)
       this.#open({ name: keyQueue, isSuspect: hasCrashed, added: 0 }, waitMs)
     }
     if (wasUsed) this.#check ??= this.#checkLater(0)
+  }
+
+  /** Call this when the subscription has opened, or has failed to. */
+  afterSubscribing(): void {
+    this.#subscribing?.resolve()
+    this.#subscribing = undefined
   }
 
   /**
@@ -189,7 +201,10 @@ export class Parking {
     void this.#resume(keyQueue)
   }
 
-  /** Stops all retries and waits for the running write. The broker redelivers any unwritten messages. */
+  /**
+   * Stops all retries, and waits until the messages parked so far are written, because the broker may delete them
+   * instead of delivering them again. Later messages are left to the broker.
+   */
   close(): Promise<void> {
     this.#closed.abort()
     this.#check?.cancel()
@@ -207,6 +222,7 @@ export class Parking {
   }
 
   #add(keyQueue: ParkedKeyQueue, work: InFlightMessage, waitMs = 0): void {
+    if (this.#closed.signal.aborted) return
     keyQueue.added += 1
     this.#unwritten.push({ keyQueue: keyQueue.name, sequence: ++this.#sequence, work, waitMs })
     if (this.#unwritten.length === 1)
@@ -215,7 +231,8 @@ export class Parking {
 
   /** Stores the pending messages and acknowledges them. `prefetch` limits the size of the write. */
   async #write(): Promise<void> {
-    const { store, lease, place } = this.#options
+    if (this.#hasFailed) return
+    const { store, lease, place, signal } = this.#options
     const writes = this.#unwritten
     this.#unwritten = []
     await store.transaction(
@@ -229,7 +246,7 @@ export class Parking {
         for (const write of writes) if (write.work.isParked) await updateParked(tx, place, write)
         await claim(tx, pendingRowsOf(writes.map(({ work }) => work)), lease)
       },
-      { isolation: 'read-committed', signal: this.#closed.signal },
+      { isolation: 'read-committed', signal },
     )
     for (const { work } of writes) work.delivery.ack()
   }
@@ -240,22 +257,26 @@ export class Parking {
     for (let limit = 1; this.#isCurrent(keyQueue); limit = PAGE_MAX) {
       const leave = keyQueue.isBusy ? undefined : await this.#options.turns.enter()
       this.#resumed += 1
-      if (this.#isCurrent(keyQueue))
-        await this.#resumePage(keyQueue, limit).catch((error: unknown) => this.#fail(error))
+      const wasLast =
+        this.#isCurrent(keyQueue) &&
+        (await this.#resumePage(keyQueue, limit).catch((error: unknown) => this.#fail(error)))
       this.#resumed -= 1
       leave?.()
       if (limit === PAGE_MAX) keyQueue.isSuspect = false
+      if (wasLast) await this.#subscribing?.promise
     }
   }
 
-  async #resumePage(keyQueue: ParkedKeyQueue, limit: number): Promise<void> {
+  /** Returns true if the page was the last one. */
+  async #resumePage(keyQueue: ParkedKeyQueue, limit: number): Promise<boolean> {
     const { name, added } = keyQueue
     await this.#written
     const { messages, isAll } = await this.#read((tx) =>
       readParked(tx, this.place, { keyQueue: name, limit }),
     )
-    if (!this.#isCurrent(keyQueue)) return
-    if (isAll && keyQueue.added === added) this.#keyQueues.delete(name)
+    if (!this.#isCurrent(keyQueue)) return false
+    const isLast = isAll && keyQueue.added === added
+    if (isLast && this.#subscribing === undefined) this.#keyQueues.delete(name)
     const ends = messages.map((parked) => {
       const ended = deferred<void>()
       const key = name === keyQueueOf(parked.message, true) ? parked.message.key : null
@@ -264,6 +285,7 @@ export class Parking {
     })
     keyQueue.failed = undefined
     await orAbort(Promise.all(ends), this.#closed.signal)
+    return isLast
   }
 
   #isCurrent(keyQueue: ParkedKeyQueue): boolean {
@@ -304,6 +326,7 @@ export class Parking {
    * write would break the order of a key.
    */
   #fail(error: unknown): void {
+    this.#hasFailed = true
     if (this.#closed.signal.aborted) return
     void this.close()
     this.#options.lose(error)

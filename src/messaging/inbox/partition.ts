@@ -166,6 +166,7 @@ export class ConsumerPartition implements LeasedPart {
       store,
       place,
       lease,
+      signal,
       turns: this.#context.parkingTurns,
       maxWaitMs: options.retry.maxDelayMs,
       resume: (key, work) => scheduler.push(source, key, work),
@@ -194,7 +195,7 @@ export class ConsumerPartition implements LeasedPart {
     try {
       subscription = await this.#open(partition, { mark, stored }, (delivery) =>
         asOwnWork(() => scheduler.accept(source, delivery)),
-      )
+      ).finally(() => parking.afterSubscribing())
       if (mark !== undefined) await noteOtherStore(store, options, mark, null)
       if (subscription.groupPosition !== undefined)
         await positions.start(closed.signal, () => lost.reject(staleEpoch(lease)))

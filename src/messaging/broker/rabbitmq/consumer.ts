@@ -74,6 +74,9 @@ export class RabbitConsumer implements ServerConsumer {
       )
     })
     this.#isConsuming = true
+    // The first deliveries already count, so wait for them, in case the subscriber closes at once. They precede the
+    // queue's answer to this request.
+    await channel.queueDeclare({ queue, passive: true })
     if (claim !== undefined) this.#watchOwner(claim, signal).catch(fail)
   }
 

@@ -30,15 +30,16 @@ describeWith(await rabbitmqServer(), 'RabbitMQ', (url) => {
       'x-delivery-limit': 20,
     } as const
     await other.queueDeclare({ queue, durable: true, arguments: settings })
-    const ids = Array.from({ length: 30 }, (_, n) => `a${n}`)
+    const ids = Array.from({ length: 60 }, (_, n) => `a${n}`)
     const publisher = other.createPublisher({ confirm: true })
     for (const data of ids)
       await publisher.send({ routingKey: queue, messageId: data }, { type: 'placed', data })
     await publisher.close()
 
     const { hf, topic, effects, worker } = await openService(queue, { queues: () => [queue] })
-    // Each worker handles one event, and returns the others to the queue.
-    for (let run = 0; run < 23; run++) {
+    // Each worker handles one event, and returns the others to the queue. Once the first prefetch is in the database,
+    // a worker can stop before the server has delivered the second.
+    for (let run = 0; run < 40; run++) {
       let stopped: Promise<void> | undefined
       const placed = (...given: Parameters<typeof record>) => {
         stopped ??= short.stop()
