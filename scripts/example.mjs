@@ -17,7 +17,7 @@ const EXAMPLES = {
   ids: ['out/examples/ids/main.js', 'ids that do not reveal how many orders you have'],
   shards: ['out/examples/shards/main.js', 'a shop sharded across two databases'],
   thriftpy: ['out/examples/thriftpy/main.js', 'a distributed transaction in Python (needs Python)'],
-  studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
+  studio: ['examples/studio/main.ts', 'the dashboard of a shop with stuck orders and jobs'],
   nestjs: ['scripts/apps/main.ts', 'a NestJS application with Prisma', 'nestjs'],
   fastify: ['scripts/apps/main.ts', 'a Fastify application with Drizzle', 'fastify'],
 }

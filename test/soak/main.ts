@@ -1,6 +1,6 @@
 /**
  * Tests outbox, brokers and inbox under load, with killed processes and failovers that lose commits:
- * `node --import ./scripts/from-sources.mjs scripts/soak/main.ts --minutes N`.
+ * `node --import ./scripts/from-sources.mjs test/soak/main.ts --minutes N`.
  *
  * Each round adds a standby, lets it lag, and crashes the primary. Random processes are killed until the
  * crash. The kills then pause until all groups have caught up, because a restart would hide a process that

@@ -1,17 +1,17 @@
 /** Runs the four food-delivery services in one process and one store, with injectable network faults. */
 
-import { startRuntime } from '../../examples/food-delivery/holdfast/runtime.ts'
-import { delivery } from '../../examples/food-delivery/saga/delivery.ts'
-import { order } from '../../examples/food-delivery/saga/order.ts'
-import { payment } from '../../examples/food-delivery/saga/payment.ts'
-import { restaurant } from '../../examples/food-delivery/saga/restaurant.ts'
-import { SERVICES } from '../../examples/food-delivery/shared/domain.ts'
-import { serve } from '../../examples/food-delivery/shared/http.ts'
-import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
-import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
-import { createTables } from '../../examples/food-delivery/shared/schema.ts'
+import { sql } from 'holdfast'
 import { internalsOf } from '../../src/api/internals.ts'
-import { sql } from '../../src/store/sql/sql.ts'
+import { startRuntime } from '../food-delivery/holdfast/runtime.ts'
+import { delivery } from '../food-delivery/saga/delivery.ts'
+import { order } from '../food-delivery/saga/order.ts'
+import { payment } from '../food-delivery/saga/payment.ts'
+import { restaurant } from '../food-delivery/saga/restaurant.ts'
+import { SERVICES } from '../food-delivery/shared/domain.ts'
+import { serve } from '../food-delivery/shared/http.ts'
+import { openHoldfast } from '../food-delivery/shared/open-holdfast.ts'
+import { openQueue } from '../food-delivery/shared/queue.ts'
+import { createTables } from '../food-delivery/shared/schema.ts'
 
 /** Receives a request's headers and body as text. To intercept the request, throw or return a response. */
 export type Fault = (service: string, request: string) => Response | Promise<Response> | undefined
@@ -41,11 +41,11 @@ export async function openShop(url: string) {
     const fault = faults.get(/order-\d+/.exec(request)?.[0] ?? '')
     return fault?.(hostname, request) ?? fetch(`http://127.0.0.1:${port}${pathname}`, init)
   }
-  let internals = internalsOf('shop', setup)
+  let shopHf = setup
   const service = await startRuntime(
     { database, broker, losesCommit: undefined },
     (hf, injectCommitFault) => {
-      internals = internalsOf('shop', hf)
+      shopHf = hf
       const all = [order, payment, restaurant, delivery].map((define) =>
         define(hf, { fetch: send, injectCommitFault, without: undefined, courierAttempts: 5 }),
       )
@@ -63,11 +63,13 @@ export async function openShop(url: string) {
     losesAnswer: () => false,
   })
 
+  const { store, outbox } = internalsOf('shop', shopHf)
   let nextNumber = 1001
   return {
-    store: internals.store,
+    hf: shopHf,
+    store,
     broker,
-    outbox: internals.outbox,
+    outbox,
     /** Places orders as a customer does, and returns their ids. */
     async place(count: number, { customer = 'ada', fault }: { customer?: string; fault?: Fault } = {}) {
       const ids: string[] = []

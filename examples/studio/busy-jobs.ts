@@ -1,8 +1,8 @@
 /** Adds the everyday jobs of a shop to the example: some are done, some run, some fail, and thousands wait. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
-import { holdfast } from '../../src/integrations/libraries/pg.ts'
 
 interface Customer {
   readonly customer: string

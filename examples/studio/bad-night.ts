@@ -2,22 +2,20 @@
 
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
+import { HoldfastError, sql } from 'holdfast'
+import { holdfast } from 'holdfast/drizzle'
+import { failpoints } from 'holdfast/internal/testing'
 import pg from 'pg'
 import { z } from 'zod'
 import { createOutbox, startConsumer } from '#support/message-engines'
 import { hfOn, locksOn, startReplication, twoPhaseOn } from '#support/on-store'
 import { until } from '#support/wait'
-import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
 import { internalsOf } from '../../src/api/internals.ts'
 import { createReplica } from '../../src/api/replica.ts'
-import { failpoints } from '../../src/api/testing/index.ts'
-import { HoldfastError } from '../../src/core/errors/errors.ts'
 import { checkSchema } from '../../src/core/validation/standard-schema.ts'
-import { holdfast } from '../../src/integrations/libraries/drizzle.ts'
 import { defineCollection } from '../../src/replication/replica/collection.ts'
-import { sql } from '../../src/store/sql/sql.ts'
 import type { Store } from '../../src/store/store.ts'
-import { saga, sagaRunner } from '../../test/work/engine.ts'
+import { openHoldfast } from '../food-delivery/shared/open-holdfast.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 
 export type BadNight = Awaited<ReturnType<typeof startBadNight>>
@@ -34,7 +32,7 @@ export async function startBadNight(url: string) {
     const address = new URL(name, url).href
     const hf = await openHoldfast({ kind: 'postgres', url: address })
     atStop(hf.close)
-    return { store: internalsOf('example', hf).store, url: address }
+    return { hf, store: internalsOf('example', hf).store, url: address }
   }
   const [bank, paris] = [await createDatabase('bank'), await createDatabase('paris')]
 
@@ -44,8 +42,9 @@ export async function startBadNight(url: string) {
   const orders = await placeOrders(shop)
   await sendReceipts(shop, orders.delivered, atStop)
   await failInLibraries(url, orders.delivered, atStop)
-  await requestRefunds(shop.store, orders.delivered.slice(0, 2), atStop)
+  await requestRefunds(shop, orders.delivered.slice(0, 2))
   return {
+    hf: shop.hf,
     store: shop.store,
     bank,
     orders,
@@ -146,12 +145,11 @@ async function failInLibraries(url: string, orderIds: string[], atStop: AtStop) 
   }
 }
 
-async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) {
-  const review = saga('review-refund', (s, _: { orderId: string }) => s.receive('approval'))
-  const runner = sagaRunner(store, { sagas: [review] })
-  atStop(() => runner.stop())
+async function requestRefunds({ hf }: Shop, orderIds: string[]) {
+  const review = hf.saga('review-refund', (s, _: { orderId: string }) => s.receive('approval'))
+  await hf.worker([review]).start()
   for (const [index, orderId] of orderIds.entries())
-    await review.start(store, { orderId }, { id: `refund-${index + 1}` })
+    await review.start(hf, { orderId }, { id: `refund-${index + 1}` })
 }
 
 async function holdLocks(store: Store, atStop: AtStop) {

@@ -1,4 +1,8 @@
-/** `npm run example -- studio`. The environment variable PORT selects the port. */
+/**
+ * `npm run example -- studio`. The environment variable PORT selects the port.
+ *
+ * Unlike the other examples, this one runs from the sources, because it uses private modules to cause its failures.
+ */
 import { startExample } from './example.ts'
 
 console.log('Starting the food-delivery services and simulating outages…')
@@ -19,4 +23,4 @@ The shop also has background jobs. Some run, some wait, and some have failed.
 The store is ${storeUrl}.
 Ctrl-C deletes it.
 
-Read next: scripts/studio/busy-jobs.ts`)
+Read next: examples/studio/busy-jobs.ts`)

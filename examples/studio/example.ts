@@ -1,6 +1,6 @@
+import { createStudio } from 'holdfast/admin'
 import { startPostgres } from '#support/postgres-server'
 import { openRunFolder } from '#support/run-folder'
-import { studio } from '../../test/admin/on-store.ts'
 import { listen } from '../../test/studio/http.ts'
 import { startBadNight } from './bad-night.ts'
 import { startBusyJobs } from './busy-jobs.ts'
@@ -16,12 +16,12 @@ export async function startExample(port = 0) {
   // The example causes failures on purpose. Hundreds of log lines about them would hide the studio's URL.
   const log = { warn: console.warn, error: console.error }
   console.warn = console.error = () => {}
-  const { store, bank, orders } = await startBadNight(postgres.url)
+  const { hf, bank, orders } = await startBadNight(postgres.url)
   await startBusyJobs(postgres.url)
   // The data is invented and the port is on loopback, so the example has no login.
-  const handler = studio(store, {
+  const handler = createStudio(hf, {
     authorize: () => 'demo',
-    participants: { shop: store, bank: bank.store },
+    participants: { shop: hf, bank: bank.hf },
     log,
   })
   const { url } = await listen(handler, port)

@@ -1,6 +1,7 @@
 /** `npm run docs -- pictures` updates the studio screenshot in the README. Install the font Inter first. */
+
+import { startExample } from '../../examples/studio/example.ts'
 import { launchChromium } from '../../test/studio/chromium.ts'
-import { startExample } from './example.ts'
 
 const { url } = await startExample()
 const browser = await launchChromium()
