@@ -9,13 +9,14 @@ import { isInOwnCallback } from './orm/own-transactions.ts'
 import { type Sql, sql } from './sql/sql.ts'
 import { TABLE_PREFIX } from './sql/table-prefix.ts'
 import type { Store, TransactionOptions } from './store.ts'
+import type { StoreContext } from './transaction/attempt.ts'
 import { autocommit } from './transaction/autocommit.ts'
 import { isBesideTransaction } from './transaction/enclosing-scope.ts'
+import { enclosingLibraryTransactions } from './transaction/guards/library-transaction.ts'
+import { urgentIfNested } from './transaction/nested-calls.ts'
 import { findOrigin, holdWrite, type Origin, refusalFor } from './transaction/outside/outside-write.ts'
 import { preparedTransactions } from './transaction/prepared-transactions.ts'
-import type { StoreContext } from './transaction/run-callback.ts'
 import { runTransaction } from './transaction/run-transaction.ts'
-import { urgentIfNested } from './transaction/second-connection.ts'
 
 export interface StoreOptions {
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
@@ -70,7 +71,7 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
         context,
         (tx) => tx.query(statement, values),
         urgentIfNested({ readOnly: true }, isInOwnTransaction),
-        true,
+        'statement',
       ),
 
     autocommit: (statement, given = {}) =>
@@ -108,5 +109,5 @@ function blockerOf(
 
 /** The application's own transaction holds a connection too, whichever database it is on. */
 function isInOwnTransaction(): boolean {
-  return isInOwnCallback(() => true)
+  return isInOwnCallback(() => true) || enclosingLibraryTransactions().length > 0
 }

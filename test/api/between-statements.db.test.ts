@@ -9,10 +9,8 @@ import { holdfast } from 'holdfast/pg'
 import { describe, expect, it } from 'vitest'
 import { InterruptingPool } from '#support/database/interrupting-pool'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { WORK } from '../../src/api/internals.ts'
 import { INTERNALS } from '../../src/core/validation/private-keys.ts'
 import { readWork, signalSaga } from '../../src/primitives/thrift/idl.ts'
-import type { ResolvedDefinition } from '../../src/work/definition/definition.ts'
 import { receiveWakeUps } from '../../src/work/rows/wake-runners.ts'
 import { clientOf, serve } from '../integrations/thrift-server/served.ts'
 
@@ -145,9 +143,7 @@ it('updates a row or reports a conflict, while that row reaches the expected ver
 
 describe('over Thrift', () => {
   async function clientFor({ hf, checkout }: Opened) {
-    const server = await serve(hf[INTERNALS].store, {
-      sagas: [checkout[WORK].definition as ResolvedDefinition],
-    })
+    const server = await serve(hf[INTERNALS].store, { work: [checkout] })
     return { client: await clientOf(server), [Symbol.asyncDispose]: () => server.stop() }
   }
 

@@ -180,7 +180,7 @@ it('does not count the first two lost connections of a step as attempts, but fai
 
 it("runs each callback once under its tenant's database role, using the SQL from the tenants guide", async () => {
   await using shop = await open()
-  const page = readFileSync(new URL('../../docs/how-to/tenants.md', import.meta.url), 'utf8')
+  const page = readFileSync(new URL('../../docs/your-stack/tenants.md', import.meta.url), 'utf8')
   await shop.pool.query(
     'do $$ begin create role app_tenant; exception when duplicate_object then null; end $$',
   )

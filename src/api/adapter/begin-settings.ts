@@ -23,6 +23,8 @@ export interface Opening {
   /** The clients whose BEGIN has included the idle timeout. */
   readonly limited: Set<unknown>
   readonly overdue: OverdueConnections
+  /** The BEGIN that the library has sent on a client of `pg`. */
+  begin?: string
   isOver: boolean
   /** True once the library has finished the transaction, and may have given its connection to someone else. */
   hasEnded: boolean
@@ -95,9 +97,10 @@ export function extendBeginOnClient(given: unknown): void {
     const [statement, ...rest] = given
     if (opening?.isOver !== false || !isPlainBegin(statement)) return original(client, given)
     opening.limited.add(client)
+    opening.begin = String(textOf(statement))
     opening.overdue.watch(client)
     const settings = [...setIdleLimit(opening.idleLimit), ...setLabel(opening.label, client)]
-    const text = [String(textOf(statement)).replace(';', ''), ...settings].join('; ')
+    const text = [opening.begin.replace(';', ''), ...settings].join('; ')
     const both = typeof statement === 'string' ? text : { ...fieldsOf(statement), text }
     const callback = rest.at(-1)
     if (typeof callback !== 'function')

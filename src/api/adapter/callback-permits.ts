@@ -1,7 +1,7 @@
 import { systemClock } from '../../core/time/clock.ts'
 import type { Expiry } from '../../store/engine/deadline.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
-import { BRIEF_WAIT_MS, waitBriefly } from '../../store/transaction/second-connection.ts'
+import { BRIEF_WAIT_MS, waitBriefly } from '../../store/transaction/brief-wait.ts'
 
 /**
  * The permits to open a transaction of a library.

@@ -4,6 +4,7 @@ import { checkArguments, hasMethods, isCount } from '../../core/validation/argum
 import { type EntriesOf, functionOf, valueThat } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { SizedPool } from '../../store/engine/engine.ts'
+import { storeOfRoot } from '../../store/orm/engine-of.ts'
 import { CommitGate } from '../../store/orm/gate.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import {
@@ -104,6 +105,7 @@ export function connect<Tx>(
   const engine = new AdapterEngine(adapter, given ?? {}, options.log)
   const hf = assembleHoldfast<Tx>(engine, options)
   const internals = hf[INTERNALS]
+  storeOfRoot.getOrInsert(adapter.root, internals.store)
   internals.requireBackground = (subject) => engine.requireBackground(subject)
   return hf
 }

@@ -8,7 +8,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { addressIn } from '../../store/engine/address-in.ts'
-import type { BeginOptions, Engine } from '../../store/engine/engine.ts'
+import { type BeginOptions, type Engine, runsCallback } from '../../store/engine/engine.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import type { BuiltInAdapter, OpenTransaction } from './adapter.ts'
 import { type Opening, runAsOpening } from './begin-settings.ts'
@@ -41,13 +41,13 @@ export interface Opened<Tx> {
 /** Resolves as soon as the library has begun the transaction. */
 export function openTransaction<Tx>(
   { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs, isolation, idleLimit, label, deadline, application }: BeginOptions,
+  { kind, isolation, idleLimit, label, deadline }: BeginOptions,
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
   const overdue = new OverdueConnections(deadline)
   const opening: Opening = {
-    application,
+    application: runsCallback(kind),
     idleLimit,
     label,
     overdue,
@@ -69,7 +69,7 @@ export function openTransaction<Tx>(
   }
   const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
     await adapter.watchPool?.()
-    await runAsOpening(opening, async () => open?.(work, { timeoutMs, isolation }))
+    await runAsOpening(opening, async () => open?.(work, { timeoutMs: deadline.ms, isolation }))
     checkArguments(
       `the function that opens ${adapter.name} transactions`,
       isSettled || 'call work in a new transaction, await it, and return the promise of that transaction',

@@ -17,6 +17,12 @@ export function hasRolledBack(driverError: unknown): boolean {
   return severity === 'ERROR' && typeof code === 'string' && code.startsWith('53')
 }
 
+/** True if a cancel request or `statement_timeout` has stopped the statement, which neither can do once it commits. */
+export function isCancelled(driverError: unknown): boolean {
+  const { code, severity } = Object(driverError)
+  return severity === 'ERROR' && code === '57014'
+}
+
 /**
  * True unless the error shows that its session has survived. An error that ends the session says nothing about a write
  * that may have committed, whatever its code: Pgpool-II and Supavisor report a lost server as XX000, and the code of

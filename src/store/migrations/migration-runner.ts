@@ -166,7 +166,7 @@ async function buildIndex(store: Store, step: ConcurrentIndex): Promise<boolean 
   // Check again after each run, because IF NOT EXISTS also skips an invalid index that another process has just left
   // behind.
   for (; !(await isDone(store, step)); hasRun = true)
-    await runTransaction({ store, engine }, run, OPTIONS, true)
+    await runTransaction({ store, engine }, run, OPTIONS, 'statement')
   return hasRun
 }
 

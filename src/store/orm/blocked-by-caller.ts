@@ -8,8 +8,8 @@ import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
 import type { WriteLock } from '../engine/write-lock.ts'
 import type { Store } from '../store.ts'
+import { awaitedByVictim } from '../transaction/brief-wait.ts'
 import { enclosingScopes } from '../transaction/enclosing-scope.ts'
-import { awaitedByVictim } from '../transaction/second-connection.ts'
 import { engineOf, isSameDatabase } from './engine-of.ts'
 
 /** The default of PostgreSQL's own `deadlock_timeout`. */

@@ -24,10 +24,10 @@ const PACKAGES = {
 export type LibraryName = keyof typeof PACKAGES
 
 /** @throws UNSUPPORTED if Holdfast is not tested with the installed version of the library */
-export function requireTested(library: LibraryName): void {
+export function requireTested(library: LibraryName, version?: string): void {
   const otherWay =
-    ', or use holdfast(url) and holdfast_start (see "If your version is not supported" in docs/how-to/your-library.md)'
-  requireTestedVersion(PACKAGES[library], library === 'pg' ? '' : otherWay)
+    ', or use holdfast(url) and holdfast_start (see "If your version is not supported" in docs/essentials/transactions.md)'
+  requireTestedVersion(PACKAGES[library], library === 'pg' ? '' : otherWay, version)
 }
 
 /** A library's method whose arguments Holdfast only passes on. */
@@ -55,15 +55,18 @@ export function unsupported(
   const name: TestedPackage | undefined = PACKAGES[library as LibraryName]
   const supported = name === undefined ? '' : `; the supported versions are ${describeTested(name)}`
   return new HoldfastError('UNSUPPORTED', {
-    reason: `cannot guard the transactions of this ${library}, because ${problem}${supported} (see docs/how-to/your-library.md)`,
+    reason: `cannot guard the transactions of this ${library}, because ${problem}${supported} (see docs/essentials/transactions.md)`,
   })
 }
 
 /**
  * Captures the current implementation of `target[method]`, so that a wrapper can call it after replacing it.
  */
-export function originalOf(target: object, method: string): (self: unknown, given: unknown[]) => unknown {
-  const own = Object.hasOwn(target, method) ? (target as Record<string, Method>)[method] : undefined
+export function originalOf(
+  target: object,
+  method: string | symbol,
+): (self: unknown, given: unknown[]) => unknown {
+  const own = Object.hasOwn(target, method) ? (target as Record<string | symbol, Method>)[method] : undefined
   // Look up the method on every call, because a tracing library might patch the prototype later.
   return (self, given) => (own ?? Object.getPrototypeOf(target)[method]).apply(self, given)
 }

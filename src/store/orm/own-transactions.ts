@@ -1,7 +1,8 @@
-/** Finds the transactions that the application has opened itself, with a callback, around the current call. */
+/** Finds the transactions that the application has opened itself around the current call. */
 import { AsyncVariable } from '../../core/diagnostics/async-variable.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { Store } from '../store.ts'
+import { enclosingLibraryTransactions } from '../transaction/guards/library-transaction.ts'
 import { engineOf } from './engine-of.ts'
 import { type DetectedTransaction, isNoTransaction } from './link.ts'
 import type { Method } from './members.ts'
@@ -14,7 +15,7 @@ interface OwnTransaction {
 
 const enclosing = sharedByCopies('ownTransactions', () => new AsyncVariable<readonly OwnTransaction[]>())
 
-/** Wraps the callback of a transaction, so that `ownTransactionsOn` finds that transaction until it has returned. */
+/** Wraps the callback of a transaction, so that `isInOwnTransactionOn` finds that transaction until it has returned. */
 export function asOwnCallback(work: Method, isReadOnly: boolean, txOf = (first: unknown) => first): Method {
   return function (this: unknown, ...given) {
     const own = { tx: Object(txOf(given[0])), isReadOnly, isRunning: true }
@@ -31,9 +32,13 @@ export function asOwnCallback(work: Method, isReadOnly: boolean, txOf = (first: 
   }
 }
 
-/** Returns the application's open transactions on the database of `store` whose callbacks have led to this call. */
-export function ownTransactionsOn(store: Store): OwnTransaction[] {
-  return running().filter(({ tx }) => isOpenOn(store, tx))
+/** True if a transaction that the application has opened for writing on the database of `store` has led to this call. */
+export function isInOwnTransactionOn(store: Store): boolean {
+  const root = engineOf(store)?.library?.root as object
+  return (
+    running().some(({ tx, isReadOnly }) => !isReadOnly && isOpenOn(store, tx)) ||
+    enclosingLibraryTransactions().some(({ isManual, connection }) => isManual && connection?.roots.has(root))
+  )
 }
 
 /** True if the callback of a transaction that `matches` has led to this call, and has not returned yet. */
@@ -59,7 +64,7 @@ function isOpenOn(store: Store, tx: object): boolean {
 }
 
 /** Returns undefined if `tx` is not on the database of `store`, or if its library knows that no transaction is open. */
-export function findOpen(store: Store, tx: object): DetectedTransaction | undefined {
+function findOpen(store: Store, tx: object): DetectedTransaction | undefined {
   try {
     return engineOf(store)?.library?.find(tx)
   } catch (error) {

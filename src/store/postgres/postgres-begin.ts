@@ -2,7 +2,7 @@ import type { BeginOptions } from '../engine/engine.ts'
 import { setIdleLimit } from '../transaction/idle-limit.ts'
 import { setLabel } from '../transaction/label.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
-import { type OnProgress, sendTogether } from './postgres-pipeline.ts'
+import { type OnProgress, sendTogether, statementOfCall } from './postgres-pipeline.ts'
 import type { PgStatement } from './postgres-statements.ts'
 
 /**
@@ -18,7 +18,6 @@ export class DelayedBegin {
   readonly #pool: PgPoolLike
   readonly #client: PgClientLike
   readonly #control: {
-    prelude?: readonly PgStatement[]
     readonly before: string
     readonly settings: readonly string[]
     readonly after: undefined
@@ -35,7 +34,7 @@ export class DelayedBegin {
     this.#client = client
     this.#control = {
       before: `begin${level}${readOnly ? ' read only' : ''}`,
-      settings: [...setIdleLimit(idleLimit), ...setLabel(label, client)],
+      settings: label ? [...setIdleLimit(idleLimit), ...setLabel(label, client)] : setIdleLimit(idleLimit),
       after: undefined,
     }
   }
@@ -44,35 +43,16 @@ export class DelayedBegin {
     return [this.#control.before, ...this.#control.settings].join('; ')
   }
 
-  get #unsentPrelude(): readonly PgStatement[] | undefined {
-    return this.#isSent ? undefined : this.#control.prelude
-  }
-
   get isSent(): boolean {
     return this.#isSent
   }
 
-  /** See `Session.commitAhead`. */
-  commitAhead(write: PgStatement): void {
-    const begin = { text: 'begin isolation level read committed', values: [] }
-    this.#control.prelude = [...(this.#control.prelude ?? []), begin, write, { text: 'commit', values: [] }]
-  }
-
-  /** If the prelude fails, its transaction is open, so BEGIN counts as sent, and ROLLBACK follows. */
-  async #sendSeparately(): Promise<void> {
-    for (const statement of this.#control.prelude ?? []) {
-      this.#isSent = true
-      await this.#client.query(statement)
-    }
-    await this.#client.query(this.#text)
-  }
-
   /** Sends BEGIN and the first statement, in one round trip if the driver allows it. */
-  async sendWith(statement: PgStatement): Promise<PgResultLike> {
+  sendWith(statement: PgStatement): Promise<PgResultLike> {
     const together = sendTogether(this.#pool, this.#client, statement, this.#control)
-    if (together === undefined) await this.#sendSeparately()
+    if (together === undefined) return this.sendAlone().then(() => this.#client.query(statement))
     this.#isSent = true
-    return together ?? this.#client.query(statement)
+    return together
   }
 
   /**
@@ -88,31 +68,16 @@ export class DelayedBegin {
     given: unknown,
     onNotBegun: (error: Error) => void,
   ): Promise<PgResultLike> | undefined {
-    const {
-      text,
-      name,
-      values: own,
-      ...rest
-    } = typeof config === 'string' ? { text: config } : Object(config)
-    const values = given ?? own
-    if (typeof text !== 'string' || !Array.isArray(values) || values.length === 0) return undefined
-    const options = Object.keys(rest)
-    if (options.some((option) => option !== 'types' && option !== 'rowMode')) return undefined
-    const parsing = options.length > 0 ? rest : undefined
+    const statement = statementOfCall(config, given)
+    if (statement === undefined || statement.values.length === 0) return undefined
     let hasBegun = false
     const onProgress: OnProgress = (left) => {
       hasBegun = left <= 1
     }
-    const together = sendTogether(
-      this.#pool,
-      this.#client,
-      { name, text, values, parsing },
-      this.#control,
-      onProgress,
-    )
+    const together = sendTogether(this.#pool, this.#client, statement, this.#control, onProgress)
     this.#isSent = together !== undefined
     return together?.catch(async (error: Error) => {
-      if (!hasBegun) await this.#sendSeparately().catch(() => onNotBegun(error))
+      if (!hasBegun) await this.#client.query(this.#text).catch(() => onNotBegun(error))
       throw error
     })
   }
@@ -125,7 +90,6 @@ export class DelayedBegin {
     const before = this.#isSent ? undefined : this.#control.before
     const control = {
       ...this.#control,
-      prelude: this.#unsentPrelude,
       before,
       ahead: statements.slice(0, -1),
       returnsAll: true,
@@ -137,7 +101,7 @@ export class DelayedBegin {
 
   /** Sends only BEGIN. This is needed if the application sends the first statement through its library. */
   async sendAlone(): Promise<void> {
-    if (!this.#isSent) await this.#sendSeparately()
+    if (!this.#isSent) await this.#client.query(this.#text)
     this.#isSent = true
   }
 
@@ -151,7 +115,6 @@ export class DelayedBegin {
     onProgress?: OnProgress,
   ): Promise<PgResultLike> | undefined {
     const control = {
-      prelude: this.#unsentPrelude,
       before: this.#isSent ? undefined : this.#control.before,
       ahead: statements.slice(0, -1),
       after,

@@ -34,28 +34,19 @@ export const postgresDialect: Dialect = {
       return sql`insert into ${table} (${names}) values (${values})${conflict}`
     }
     // With one array parameter per column, one prepared statement works for any number of rows.
-    const arrays = sql.join(
-      columns.map((c, i) =>
-        arrayOf(
-          c.type,
-          rows.map((row) => row[i] ?? null),
-        ),
-      ),
-    )
     return sql`
       insert into ${table} (${names})
       select ${names}
-      from unnest(${arrays}) as given (${names})
+      from ${postgresDialect.rowsAs('given', columns, rows)}
       ${conflict}`
   },
 
   rowsAs(alias, columns, rows) {
-    const arrays = columns.map((c, i) =>
-      arrayOf(
-        c.type,
-        rows.map((row) => row[i] ?? null),
-      ),
-    )
+    const arrays = columns.map(({ type }, i) => {
+      // `unnest` fills up shorter arrays with nulls, so a column that has only nulls need not be sent.
+      const isNeeded = i === 0 || rows.some((row) => (row[i] ?? null) !== null)
+      return arrayOf(type, isNeeded ? rows.map((row) => row[i] ?? null) : [])
+    })
     const names = sql.names(columns)
     return sql`unnest(${sql.join(arrays)}) as ${sql.ident(alias)} (${names})`
   },
@@ -106,9 +97,18 @@ export const postgresDialect: Dialect = {
   },
 }
 
-/** Builds an array parameter. Formats integer arrays itself, which is faster than the driver's escaping. */
+/** Builds an array parameter. Formats it here, which is faster than the driver's escaping. */
 function arrayOf(type: InsertColumn['type'], values: readonly SqlValue[]): Sql {
-  const cast = sql.raw(`::${type}[]`)
-  if (type === 'text') return sql`${values}${cast}`
-  return sql`${`{${values.map((value) => value ?? 'null').join(',')}}`}${cast}`
+  function format(value: SqlValue = null): string {
+    return value !== null && type === 'text' ? quoted(String(value)) : String(value)
+  }
+  const [first = null] = values
+  const members = values.every((value) => value === first)
+    ? `,${format(first)}`.repeat(values.length).slice(1)
+    : values.map(format).join(',')
+  return sql`${`{${members}}`}${sql.raw(`::${type}[]`)}`
+}
+
+function quoted(text: string): string {
+  return `"${text.replaceAll('\\', '\\\\').replaceAll('"', '\\"')}"`
 }

@@ -91,7 +91,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     begin: BeginOptions,
     leave: () => void,
   ) {
-    const { alone } = begin
+    const alone = begin.kind === 'statement'
     super(options, (statement) => {
       if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone && statement !== BACKEND_PID
@@ -106,7 +106,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#isAutocommitWrite = alone && !begin.readOnly
     this.#health = healthOf(client)
     this.#leave = leave
-    this.#isPipelined = begin.isPipelined === true
+    this.#isPipelined = begin.kind === 'pipeline'
   }
 
   override run(statement: Statement): Promise<StatementResult> {
@@ -138,7 +138,8 @@ export class PostgresSession extends PostgresStatements implements Session {
         const result = await this.enqueue<PgResultLike>(() =>
           this.#begin.isSent ? this.#client.query(config, values) : this.#sendFirstLent(config, values),
         )
-        if ([result].flat()[0]?.command !== 'ROLLBACK') this.libraryError = undefined
+        if ((Array.isArray(result) ? result[0] : result)?.command !== 'ROLLBACK')
+          this.libraryError = undefined
         return result
       } catch (error) {
         const translated = this.translate(error, 'statement')
@@ -152,18 +153,20 @@ export class PostgresSession extends PostgresStatements implements Session {
    * If BEGIN is not confirmed, the session is treated as broken. The application may catch the error, and its next
    * statement would otherwise run outside a transaction.
    */
-  async #sendFirstLent(config: unknown, values: unknown): Promise<PgResultLike> {
+  #sendFirstLent(config: unknown, values: unknown): Promise<PgResultLike> {
     const giveUp = (error: Error): void => {
       this.close()
       this.#health.error ??= error
     }
     const together = this.#begin.sendWithLent(config, values, giveUp)
     if (together !== undefined) return together
-    await this.#begin.sendAlone().catch((error: Error) => {
-      giveUp(error)
-      throw error
-    })
-    return this.unlessClosed(() => this.#client.query(config, values))
+    return this.#begin.sendAlone().then(
+      () => this.unlessClosed(() => this.#client.query(config, values)),
+      (error: Error) => {
+        giveUp(error)
+        throw error
+      },
+    )
   }
 
   get mayHaveCommitted(): boolean {
@@ -176,8 +179,8 @@ export class PostgresSession extends PostgresStatements implements Session {
       await this.run({ text: 'show transaction_isolation', values: [], prepare: false })
   }
 
-  commitAhead(write: Statement): void {
-    this.#begin.commitAhead(this.named(write))
+  get hasBegun(): boolean {
+    return this.#begin.isSent
   }
 
   commitWith(writes: readonly Statement[]): Promise<void> {
@@ -225,8 +228,12 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#assertConnected()
     let command: string
     try {
-      command = await this.#send('commit', 'commit')
-    } catch (error) {
+      ;({ command } = await this.enqueue<PgResultLike>(() => this.#client.query('commit'), true))
+    } catch (thrown) {
+      const error = this.translate(
+        await rejectIfAlive(this.#client, thrown).catch((proven) => proven),
+        'commit',
+      )
       if ((error as { code?: string }).code !== undefined) throw error
       throw new HoldfastError(
         'STORE_UNAVAILABLE',
@@ -335,14 +342,13 @@ export class PostgresSession extends PostgresStatements implements Session {
     })
   }
 
-  /** Sends COMMIT or ROLLBACK after the statements in flight. */
-  async #send(text: string, phase: RequestPhase): Promise<string> {
+  /** Sends ROLLBACK or PREPARE TRANSACTION after the statements in flight. */
+  async #send(text: string, phase: RequestPhase): Promise<void> {
     try {
-      return await this.enqueue(async () => {
-        if (!this.#begin.isSent) return ''
+      await this.enqueue(async () => {
+        if (!this.#begin.isSent) return
         const sent = this.#client.query(text) as Promise<PgResultLike>
-        return (await (phase === 'commit' ? sent.catch((error) => rejectIfAlive(this.#client, error)) : sent))
-          .command
+        await (phase === 'commit' ? sent.catch((error) => rejectIfAlive(this.#client, error)) : sent)
       }, true)
     } catch (error) {
       throw this.translate(error, phase)

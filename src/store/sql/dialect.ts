@@ -26,7 +26,7 @@ export interface Dialect {
   /** The placeholder of the parameter at `position`, counted from 1. */
   placeholder(position: number): string
 
-  /** Describes the actual guarantee of each isolation level. See docs/how-to/your-library.md. */
+  /** Describes the actual guarantee of each isolation level. See docs/essentials/transactions.md. */
   readonly isolation: Readonly<Record<Isolation, string>>
   /** The supported lock strengths. Any other strength throws UNSUPPORTED. */
   readonly lockStrengths: readonly LockStrength[]

@@ -3,8 +3,6 @@
  * query, COMMIT after it.
  */
 export interface PipelinedControl {
-  /** Complete transactions that run first, with their own BEGIN and COMMIT. */
-  readonly prelude?: readonly PipelinedWrite[] | undefined
   readonly before: string | undefined
   /** The SET LOCAL statements that follow `before`. */
   readonly settings?: readonly string[] | undefined

@@ -11,19 +11,18 @@
  * After COMMIT_UNKNOWN, the application must check its own data, or repeat the call under `hf.once`.
  */
 
-import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { failpoint, hasFailpoints } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
-import type { Session, Statement } from '../engine/engine.ts'
+import type { Session, Statement, TransactionKind } from '../engine/engine.ts'
 import { isFromServer } from '../engine/server-refusal.ts'
 import { awaitReply } from './await-reply.ts'
-import { ROLLBACK_TIMEOUT_MS } from './run-callback.ts'
+import { ROLLBACK_TIMEOUT_MS } from './rollback.ts'
 
 interface CommitOptions {
   /** The statements to send in the same round trip as COMMIT. */
   readonly writes: readonly Statement[]
-  /** True if the transaction consists of one autocommit statement. */
-  readonly alone: boolean
+  readonly kind: TransactionKind
   /**
    * If true, the failpoints around COMMIT are skipped, because a read-only transaction has no writes to lose.
    */
@@ -39,11 +38,11 @@ type KnownOutcome = 'applied' | 'not-applied'
  */
 export async function commitTransaction(
   session: Session,
-  { writes, alone, readOnly, deadline }: CommitOptions,
+  { writes, kind, readOnly, deadline }: CommitOptions,
 ): Promise<void> {
   let afterCancel: KnownOutcome | undefined
   try {
-    if (!alone && !readOnly) await failpoint('store.commit.before')
+    if (kind !== 'statement' && !readOnly && hasFailpoints()) await failpoint('store.commit.before')
     const sent = writes.length > 0 ? session.commitWith?.(writes) : undefined
     try {
       if (sent !== undefined) await deadline.race(sent)
@@ -55,7 +54,7 @@ export async function commitTransaction(
       if (sent !== undefined && error === deadline.reason) afterCancel = await cancelWrites(session, sent)
       if (afterCancel !== 'applied') throw error
     }
-    if (!readOnly) await failpoint('store.commit.after')
+    if (!readOnly && hasFailpoints()) await failpoint('store.commit.after')
   } catch (error) {
     const isRejected = isHoldfastError(error) && error.outcome === 'not-applied' && error !== deadline.reason
     const isDisconnected = isHoldfastError(error) && error.code === 'STORE_UNAVAILABLE'

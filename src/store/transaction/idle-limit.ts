@@ -11,7 +11,7 @@
  * - A stricter setting of the role or the server stays in force. schema-check.ts reads it.
  */
 import type { IdleLimit } from '../engine/engine.ts'
-import { setLocally } from '../sql/planner.ts'
+import { NO_JIT, setLocally } from '../sql/planner.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
@@ -37,13 +37,24 @@ export const SESSION_IDLE_LIMIT = `(select reset_val from pg_catalog.pg_settings
  */
 export const CAN_LIMIT_REPLIES = "version() like '%linux%'"
 
+/** A program has few timeouts, so the settings and the statements of each are built once. */
+const limits = new Map<number, IdleLimit>()
+const LIMITS_MAX = 100
+const statements = new WeakMap<IdleLimit, readonly string[]>()
+
 /**
  * Returns the settings that limit how long a transaction may be idle. If the transaction runs a callback,
  * pass that callback's timeout.
  */
-export function idleLimitOf(store: Store, callbackMs?: number): IdleLimit {
+export function idleLimitOf(store: Store, callbackMs: number | undefined, isWithoutJit: boolean): IdleLimit {
   const ms = limitMsOf(store, callbackMs)
-  return store.schemaCheck.canLimitReplies ? { [SETTING]: ms, [REPLY_SETTING]: ms } : { [SETTING]: ms }
+  const { canLimitReplies = false } = store.schemaCheck
+  if (limits.size > LIMITS_MAX) limits.clear()
+  return limits.getOrInsertComputed(4 * ms + 2 * Number(canLimitReplies) + Number(isWithoutJit), () => ({
+    [SETTING]: ms,
+    ...(canLimitReplies && { [REPLY_SETTING]: ms }),
+    ...(isWithoutJit && NO_JIT),
+  }))
 }
 
 function limitMsOf({ schemaCheck }: Store, callbackMs?: number): number {
@@ -55,8 +66,10 @@ function limitMsOf({ schemaCheck }: Store, callbackMs?: number): number {
  * Returns the statements that set the idle timeout. They take no snapshot, so the application can still begin
  * with LOCK TABLE or SET TRANSACTION.
  */
-export function setIdleLimit(limit: IdleLimit): string[] {
-  return Object.entries(limit).map(([name, ms]) => `set local ${name} = ${ms}`)
+export function setIdleLimit(limit: IdleLimit): readonly string[] {
+  return statements.getOrInsertComputed(limit, () =>
+    Object.entries(limit).map(([name, ms]) => `set local ${name} = ${ms}`),
+  )
 }
 
 /** Returns a select-list expression that sets the idle timeout, to add to a statement that is sent anyway. */

@@ -153,6 +153,13 @@ export abstract class Scope implements TransactionBase {
     return this.#takeUnsent()
   }
 
+  /** True if `flush` has nothing to do. @throws like `flush` if the transaction cannot commit */
+  isFlushed(): boolean {
+    if (!this.#isSettled || this.#flushes !== undefined || this.#unsent.length > 0) return false
+    this.assertComplete()
+    return true
+  }
+
   #takeUnsent(): Statement[] {
     const writes = this.#unsent
     this.#unsent = []

@@ -1,6 +1,8 @@
 import * as v from 'valibot'
 import { abortSignal, durationMs, oneOf } from '../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
+import type { TransactionKind } from '../engine/engine.ts'
+import type { TransactionOptions } from '../store.ts'
 
 export const DEFAULT_TIMEOUT_MS = 30_000
 export const DEFAULT_RETRY: RetryOptions = { maxAttempts: 11, initialDelayMs: 4, maxDelayMs: 250 }
@@ -18,4 +20,9 @@ export const transactionEntries = {
   timeoutMs: v.optional(durationMs()),
   retry: transactionRetry,
   signal: v.optional(abortSignal),
+}
+
+export function kindOf({ application, isSupervised, isPipelined }: TransactionOptions): TransactionKind {
+  if (application) return isSupervised ? 'supervised' : 'callback'
+  return isPipelined ? 'pipeline' : 'statements'
 }

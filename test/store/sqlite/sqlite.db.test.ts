@@ -146,12 +146,15 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   it('readers beyond maxReaders wait for their turn, and connections are reused', async () => {
     let now = 0
     let most = 0
+    const fourAreOpen = Promise.withResolvers<void>()
     await Promise.all(
       Array.from({ length: 12 }, () =>
         store.transaction(
           async (tx) => {
             await ids(tx)
             most = Math.max(most, ++now)
+            if (now === 4) fourAreOpen.resolve()
+            await fourAreOpen.promise
             await new Promise(setImmediate)
             now -= 1
           },

@@ -20,9 +20,9 @@ import { withUsersFrames } from '../../../core/diagnostics/users-frames.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { sharedByCopies } from '../../engine/shared-by-copies.ts'
 import type { Store } from '../../store.ts'
+import { waitBriefly } from '../brief-wait.ts'
 import { callbackScopes, type ReplayedCode } from '../enclosing-scope.ts'
 import type { OwnScope } from '../own-scope.ts'
-import { waitBriefly } from '../second-connection.ts'
 import { logRefusal } from './outside.ts'
 
 /** The code in whose context a write is sent. */

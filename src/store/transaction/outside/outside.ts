@@ -3,7 +3,7 @@ import { aroundLog, type Log } from '../../../core/diagnostics/log.ts'
 import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
 import type { Store } from '../../store.ts'
 import { callbackScopes, runAsCallbackOf } from '../enclosing-scope.ts'
-import { enclosingLibraryTransactions } from '../library-transaction.ts'
+import { enclosingLibraryTransactions } from '../guards/library-transaction.ts'
 
 /**
  * Runs `work` at once, outside the transaction's callback, the attempt, the saga's code and the locks that have led to
