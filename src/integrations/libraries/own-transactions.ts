@@ -1,7 +1,8 @@
 import { isOpening } from '../../api/adapter/begin-settings.ts'
 import type { Method } from '../../store/orm/members.ts'
 import { asOwnCallback } from '../../store/orm/own-transactions.ts'
-import { runLibraryTransaction } from '../../store/transaction/library-transaction.ts'
+import type { LibraryTransaction } from '../../store/transaction/guard.ts'
+import { runLibraryTransaction } from '../../store/transaction/guards/library-transaction.ts'
 import { wrapOnce } from './wrap-once.ts'
 
 interface Reading {
@@ -10,14 +11,14 @@ interface Reading {
   /** Returns the object that the application passes to Holdfast as `tx`. By default, it is the callback's argument. */
   readonly txOf?: () => object
   /** See `runLibraryTransaction`. */
-  readonly onGuarded?: (tx: object, check: () => Promise<void>) => void
+  readonly onBegun?: (tx: object, own: LibraryTransaction) => void
 }
 
 /** Tracks the application's own transactions. `target[method]` runs a callback in one, and may also take options. */
 export function watchOwnTransactions(
   target: object,
   method: string,
-  { isReadOnly, txOf, onGuarded }: Reading = {},
+  { isReadOnly, txOf, onBegun }: Reading = {},
 ): void {
   wrapOnce('own transactions', target, method, (call, self, given) => {
     const at = given.findIndex((one) => typeof one === 'function')
@@ -25,7 +26,7 @@ export function watchOwnTransactions(
     const reads = isReadOnly?.(self) ?? given.some(saysReadOnly)
     const work = asOwnCallback(given[at] as Method, reads, txOf)
     const open = (callback: Method) => call(self, given.with(at, callback))
-    return reads ? open(work) : runLibraryTransaction(open, work, txOf, onGuarded)
+    return reads ? open(work) : runLibraryTransaction(open, work, txOf, onBegun)
   })
 }
 

@@ -7,7 +7,6 @@ import { isSyncSqlite } from '../../store/orm/drivers.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reopen } from './drivers.ts'
 import { guardSqlite } from './guards/outside-writes.ts'
-import { watchSqliteBegins } from './manual-transactions.ts'
 import { watchOwnTransactions } from './own-transactions.ts'
 
 /**
@@ -36,7 +35,6 @@ export function holdfast<Db extends SqliteDatabaseLike>(
   )
   guardSqlite(db, db)
   watchOwnTransactions(db, 'transaction', { txOf: () => db })
-  watchSqliteBegins(db)
   return connect<Db>(
     {
       name: 'SQLite',

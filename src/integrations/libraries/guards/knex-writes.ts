@@ -3,11 +3,11 @@
 import type { EventEmitter } from 'node:events'
 import { textOf } from '../../../store/engine/driver-statement.ts'
 import type { DialectName } from '../../../store/sql/dialect.ts'
+import { fenceSqlite } from '../fences/sqlite-fence.ts'
 import { wrap } from '../wrap-once.ts'
 import { addRoot, holdIfWrite, originOn } from './outside-writes.ts'
 import { guardPgLender } from './pg-writes.ts'
 import { refusalOf } from './stray-statements.ts'
-import { lostLock, staleWriteError } from './unfenced-writes.ts'
 
 interface Builder {
   /** Set by `connection(…)`, which may name the connection of `tx`. */
@@ -22,26 +22,32 @@ export function guardKnex(root: object, client: object, database: DialectName): 
     const runner = call(self, given) as object
     const builder = given[0] as Builder
     const origin = originOn(roots)
-    if ((origin ?? lostLock()) !== undefined && builder._connection === undefined)
+    if (origin !== undefined && builder._connection === undefined)
       wrap(runner, 'run', async (run) => {
         const text = [builder.toSQL()].flat().map(textOf).join(';\n')
-        const stale = staleWriteError(text)
-        if (stale !== undefined) throw stale
         return holdIfWrite(origin, text, () => run(runner, []) as Promise<unknown>)
       })
     return runner
   })
   if (database === 'postgres') guardPgLender(client, 'acquireConnection', roots)
-  // On SQLite, the transaction gets the connection after the callback's own has ended, so its writes need not wait.
-  else
-    wrap(client, 'transaction', (call, self, given) => {
-      const origin = originOn(roots)
-      const transaction = call(self, given) as EventEmitter
-      if (origin !== undefined)
-        transaction.prependListener('query', (statement) => {
-          const refusal = refusalOf(origin, textOf(statement))
-          if (refusal !== undefined) throw refusal
-        })
-      return transaction
-    })
+  else guardOnSqlite(client, roots)
+}
+
+function guardOnSqlite(client: object, roots: ReadonlySet<object>): void {
+  wrap(client, 'acquireConnection', async (call, self, given) => {
+    const db = (await call(self, given)) as object
+    fenceSqlite(db, roots)
+    return db
+  })
+  // The transaction gets the connection after the callback's own has ended, so its writes need not wait.
+  wrap(client, 'transaction', (call, self, given) => {
+    const origin = originOn(roots)
+    const transaction = call(self, given) as EventEmitter
+    if (origin !== undefined)
+      transaction.prependListener('query', (statement) => {
+        const refusal = refusalOf(origin, textOf(statement))
+        if (refusal !== undefined) throw refusal
+      })
+    return transaction
+  })
 }

@@ -4,15 +4,18 @@
  */
 import { textOf } from '../../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../../store/engine/shared-by-copies.ts'
+import type { Method } from '../../../store/orm/members.ts'
+import type { DialectName } from '../../../store/sql/dialect.ts'
+import { keepingLocks } from '../../../store/transaction/guards/guard-context.ts'
 import type { Origin } from '../../../store/transaction/outside/outside-write.ts'
+import { fenceKyselyConnection } from '../fences/kysely-fence.ts'
+import { watchManualTransactions } from '../fences/manual-transactions.ts'
 import { COPYING, compiled, type KyselyHandle } from '../kysely-transaction.ts'
-import { watchManualTransactions } from '../manual-transactions.ts'
 import { watchOwnTransactions } from '../own-transactions.ts'
 import { wrapOnce } from '../wrap-once.ts'
 import { addRoot, originOn, rootsOf } from './outside-writes.ts'
 import { besideLentClients } from './pg-writes.ts'
 import { refusalOf, sendPast } from './stray-statements.ts'
-import { staleWriteError } from './unfenced-writes.ts'
 
 const OPENED_BY = Symbol.for('holdfast.kysely.openedBy')
 
@@ -28,10 +31,32 @@ interface KyselyConnection {
   executeQuery(query: object): Promise<{ readonly rows: readonly unknown[] }>
 }
 
-export function guardKyselyWrites(root: object, db: KyselyHandle): void {
+const dialects = sharedByCopies('kysely.dialects', () => new WeakMap<object, DialectName>())
+
+export function guardKyselyWrites(root: object, db: KyselyHandle, dialect: DialectName): void {
   const executor = db.getExecutor()
   if (addRoot(executor.adapter, root) === undefined) return
   const executors = Object.getPrototypeOf(executor)
+  dialects.set(executor.adapter, dialect)
+  wrapOnce('fence', executors, 'provideConnection', (call, self, [use, ...rest]) => {
+    const { adapter, [OPENED_BY]: opener } = self as Executor
+    const roots = opener === undefined ? rootsOf.get(adapter) : undefined
+    if (roots === undefined) return call(self, [use, ...rest])
+    async function fenced(connection: object): Promise<unknown> {
+      const fence = fenceKyselyConnection(
+        connection,
+        dialects.get(adapter) as DialectName,
+        roots as Set<object>,
+      )
+      try {
+        return await (use as Method)(connection)
+      } finally {
+        // On SQLite, a BEGIN outlasts this call, because all statements get the same connection.
+        if (dialects.get(adapter) === 'postgres') fence.reset()
+      }
+    }
+    return call(self, [fenced, ...rest])
+  })
   wrapOnce('outside writes', executors, 'executeQuery', (call, self, given) =>
     executeQuery(self as Executor, textOf(given[0]), (on) => call(on, given) as Promise<unknown>),
   )
@@ -55,10 +80,8 @@ function executeQuery(
   sendOn: (executor: Executor) => Promise<unknown>,
 ): Promise<unknown> {
   const isRoot = executor[OPENED_BY] === undefined
-  const stale = isRoot && rootsOf.has(executor.adapter) ? staleWriteError(text) : undefined
-  if (stale !== undefined) return Promise.reject(stale)
   const origin = bypassedBy(executor)
-  if (origin === undefined) return sendOn(executor)
+  if (origin === undefined) return isRoot ? keepingLocks(() => sendOn(executor)) : sendOn(executor)
   return sendPast(origin, text, {
     send: () => (isRoot ? besideLentClients(() => sendOn(executor)) : sendOn(executor)),
     borrow: (use) =>

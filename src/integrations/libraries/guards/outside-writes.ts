@@ -20,9 +20,10 @@ import {
   type Origin,
 } from '../../../store/transaction/outside/outside-write.ts'
 import { sharedConnections } from '../drivers.ts'
+import { fencePglite } from '../fences/pglite-fence.ts'
+import { fenceSqlite } from '../fences/sqlite-fence.ts'
 import { wrap } from '../wrap-once.ts'
 import { refusalOf, sendPast, strayWriteError } from './stray-statements.ts'
-import { staleWriteError } from './unfenced-writes.ts'
 
 /** Maps the object that sends statements to the objects that were passed to `holdfast`. Several can share a pool. */
 export const rootsOf = sharedByCopies('outsideWrites.roots', () => new WeakMap<object, Set<object>>())
@@ -59,12 +60,11 @@ export function holdIfWrite<T>(
 export function guardPglite(root: object, db: object): void {
   const roots = addRoot(db, root)
   if (roots === undefined) return
+  fencePglite(db, roots)
   function guard(target: object, methods: readonly string[], originOf: () => Origin | undefined): void {
     for (const method of methods)
       wrap(target, method, (call, self, given) => {
         const [origin, text] = [originOf(), textOf(given[0])]
-        const stale = target === db ? staleWriteError(text) : undefined
-        if (stale !== undefined) return Promise.reject(stale)
         const send = () => call(self, given) as Promise<unknown>
         return origin && 'refuse' in origin
           ? holdIfWrite(origin, text, send)
@@ -90,12 +90,11 @@ export function guardPglite(root: object, db: object): void {
 export function guardSqlite(root: object, db: object): void {
   const roots = addRoot(db, root)
   if (roots === undefined) return
+  fenceSqlite(db, roots)
   function check(text: unknown): void {
     const origin = originOn(roots)
     const refusal = origin && !isUsedBy(origin, db) ? refusalOf(origin, text) : undefined
     if (refusal !== undefined) throw refusal
-    const stale = staleWriteError(text, 'sqlite')
-    if (stale !== undefined && !Object(db).inTransaction && !Object(db).isTransaction) throw stale
   }
   wrap(db, 'exec', (call, self, given) => {
     check(given[0])

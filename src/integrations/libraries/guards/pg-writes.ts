@@ -1,6 +1,6 @@
 /** Finds the statements that a callback sends past its `tx` on `pg`, whichever library has lent the client. */
 import { expiryOf } from '../../../store/engine/deadline.ts'
-import { type DriverCallback, fieldsOf, isStream, textOf } from '../../../store/engine/driver-statement.ts'
+import { isStream, textOf } from '../../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../../store/engine/shared-by-copies.ts'
 import type { Method } from '../../../store/orm/members.ts'
 import type { PgPoolLike } from '../../../store/postgres/postgres-client.ts'
@@ -11,10 +11,12 @@ import {
   runAsCallbackOf,
 } from '../../../store/transaction/enclosing-scope.ts'
 import { forbidsWrites, type Origin } from '../../../store/transaction/outside/outside-write.ts'
+import { fencePgClient, fencePgPool } from '../fences/pg-fence.ts'
+import { answer } from '../pg-calls.ts'
+import { inOrder, queueOf } from '../statement-queue.ts'
 import { isNew, wrap, wrapOnce } from '../wrap-once.ts'
 import { addRoot, openedBy, originOn, rootsOf } from './outside-writes.ts'
-import { type Connection, inOrder, queueOf, refusalOf, sendPast } from './stray-statements.ts'
-import { staleWriteError } from './unfenced-writes.ts'
+import { type Connection, refusalOf, sendPast } from './stray-statements.ts'
 
 interface Client {
   query: Method
@@ -40,11 +42,11 @@ export function besideLentClients<T>(send: () => T): T {
 export function guardPgPoolQuery(root: object, pool: object): void {
   const roots = addRoot(pool, root)
   if (roots === undefined) return
+  fencePgPool(pool, roots)
   wrap(pool, 'query', (call, self, given) => {
     const origin = originOn(roots)
     const refusal = isStream(given[0]) ? refusalOf(origin, textOf(given[0])) : undefined
-    const error = refusal ?? staleWriteError(given[0])
-    if (error !== undefined) return failQuery(error, given)
+    if (refusal !== undefined) throw refusal
     if (!forbidsWrites(origin) || isStream(given[0])) return callOutside(call, self, given)
     return answer(given, (statement) =>
       sendPast(origin, textOf(statement[0]), {
@@ -91,6 +93,7 @@ export function guardPgLender(lender: object, method: string, roots: ReadonlySet
   wrap(lender, method, async (call, self, given) => {
     const origin = originOn(roots)
     const client = (await callOutside(call, self, given)) as Client
+    fencePgClient(client, roots)
     if (origin !== undefined) return guardPgClient(client, origin)
     openedBy.delete(client)
     return client
@@ -166,23 +169,4 @@ function connectionOf(send: Send, statement: unknown[], isIdle: boolean): Connec
     send: async () => send(...statement),
     run: async (text) => ((await send(text)) as { rows: unknown[] }).rows.length,
   }
-}
-
-/** Calls `run` with the arguments of pg's `query` but its callback, and answers in the form that the caller expects. */
-function answer(given: readonly unknown[], run: (statement: unknown[]) => Promise<unknown>): unknown {
-  const statement = [...given]
-  let callback: DriverCallback | undefined
-  if (typeof statement.at(-1) === 'function') callback = statement.pop() as DriverCallback
-  else if (fieldsOf(statement[0]).callback !== undefined) {
-    callback = fieldsOf(statement[0]).callback
-    statement[0] = { ...fieldsOf(statement[0]), callback: undefined }
-  }
-  const running = run(statement)
-  if (callback === undefined) return running
-  return void running.then((result) => callback(null, result), callback)
-}
-
-function failQuery(error: Error, given: readonly unknown[]): unknown {
-  if (isStream(given[0])) throw error
-  return answer(given, () => Promise.reject(error))
 }

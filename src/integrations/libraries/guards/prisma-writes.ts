@@ -12,13 +12,15 @@ import { type Method, membersOf } from '../../../store/orm/members.ts'
 import { isInOwnCallback } from '../../../store/orm/own-transactions.ts'
 import { isWrite } from '../../../store/sql/is-write.ts'
 import { enclosingScopes, noteStatement } from '../../../store/transaction/enclosing-scope.ts'
+import { hasLocks, runUnguarded } from '../../../store/transaction/guards/guard-context.ts'
 import { forbidsWrites, holdWrite, type Origin } from '../../../store/transaction/outside/outside-write.ts'
+import { fencePrismaBatches, type PrismaClient, sendFencedRequest } from '../fences/prisma-fence.ts'
+import { needsFence } from '../fences/write-fence.ts'
 import { watchOwnTransactions } from '../own-transactions.ts'
 import { idOf, type PrismaHandle, type PrismaRequest } from '../prisma-transaction.ts'
 import { wrap } from '../wrap-once.ts'
 import { addRoot, originOn } from './outside-writes.ts'
 import { isTrialStatement, sendPast, strayWriteError } from './stray-statements.ts'
-import { lostLock } from './unfenced-writes.ts'
 
 const MODEL_WRITE = /^(?:create|update|upsert|delete)/
 
@@ -30,6 +32,7 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
   const roots = addRoot(client, root)
   if (roots === undefined) return
   watchOwnTransactions(client, '$transaction')
+  fencePrismaBatches(client as PrismaClient, roots)
   /** The open transactions that callbacks have begun, by their ids. */
   const opened = new Map<string | undefined, { readonly origin: Origin; readonly tx: PrismaHandle }>()
   const inTurn = database === 'sqlite' ? takingTurns() : undefined
@@ -53,22 +56,27 @@ export function guardPrisma(root: PrismaHandle, database: 'postgres' | 'sqlite')
     enclosingScopes().some(({ store }) => roots.has(engineOf(store).library?.root as object)) ||
     isInOwnCallback((tx) => (tx as PrismaHandle)._engine === root._engine)
 
-  function send(request: PrismaRequest, direct: () => Promise<unknown>): Promise<unknown> {
+  function send(
+    request: PrismaRequest,
+    unfenced: (request: PrismaRequest) => Promise<unknown>,
+  ): Promise<unknown> {
     const { action, transaction } = request
-    const loss = transaction?.kind === 'itx' ? undefined : lostLock()
-    if (loss !== undefined && writes(request, database)) return Promise.reject(loss)
-    const waits =
-      inTurn !== undefined &&
-      transaction === undefined &&
-      (action === 'executeRaw' || writes(request, database)) &&
-      !hasConnection()
+    // On SQLite, such a write joins the caller's transaction, which has its fence.
+    const isAlone = transaction === undefined && !(inTurn !== undefined && hasConnection())
+    const isFenced =
+      isAlone && hasLocks() && (MODEL_WRITE.test(action) || needsFence(textOf(request), database))
+    const direct = () =>
+      isFenced
+        ? sendFencedRequest(client as PrismaClient, roots as Set<object>, request, unfenced)
+        : runUnguarded(() => unfenced(request))
+    const waits = inTurn !== undefined && isAlone && (action === 'executeRaw' || writes(request, database))
     return waits ? inTurn(direct) : direct()
   }
 
   wrap(root._requestHandler, 'request', (call, self, given) => {
     const request = given[0] as PrismaRequest
     const { kind, id } = request.transaction ?? {}
-    const sendNow = () => send(request, () => call(self, given) as Promise<unknown>)
+    const sendNow = () => send(request, (sent) => call(self, [sent]) as Promise<unknown>)
     const own = kind === 'itx' ? opened.get(id) : undefined
     const origin = kind === 'itx' ? own?.origin : originOn(roots)
     noteStatement()

@@ -6,6 +6,10 @@ import { type Connected, connect, createTables, freshPlace, type Setup } from '.
 
 type Locks = ReturnType<typeof createLocks>
 
+/** Drizzle, Prisma 8 and Sequelize wrap the errors of their driver. */
+export const codeOf = (error: Foreign): unknown =>
+  [error, error.parent, error.cause].find((one) => one?.outcome !== undefined)?.code ?? error
+
 /** Gives the enclosing `describe` a database with locks. `onReady` runs before its first test. */
 export function useLockedPlace(setup: Setup, onReady: (on: Connected, locks: Locks) => void) {
   let place: Awaited<ReturnType<typeof freshPlace>>
@@ -27,12 +31,13 @@ export function useLockedPlace(setup: Setup, onReady: (on: Connected, locks: Loc
 
   return {
     insert: (tx: Foreign) => on.db.insert(tx, ++ids),
+    nextId: () => ++ids,
     count: async () => (await on.read('select 1 as one from item')).length,
-    /** Lets another holder take the lock over, and record its token. */
+    /** Lets another holder take the lock over, which records its token. */
     replace: (name: string) =>
       inEmptyContext(async () => {
         await locks.forceRelease(name)
-        await locks.withLock(name, () => on.hf.transaction(() => {}))
+        await locks.withLock(name, () => {})
       }),
   }
 }

@@ -1,22 +1,21 @@
 /** A lock also fences a transaction that the application begins and commits without a callback. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { outside } from 'holdfast'
 import { type createLocks, fence } from 'holdfast/lock'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Foreign } from '#support/foreign'
 import { inEmptyContext } from '../../../../src/core/diagnostics/async-context.ts'
 import type { ManualTransaction, Work } from '../libraries.ts'
 import { type Connected, hasServer, setups } from '../setups.ts'
-import { useLockedPlace } from './locked-place.ts'
+import { codeOf, useLockedPlace } from './locked-place.ts'
 
 /** Kysely has had `startTransaction` since version 0.28. */
 const manual = setups.filter(({ name }) => /^(pg|sqlite|typeorm|knex|kysely|sequelize|mikro-orm)$/.test(name))
 
-/** Sequelize wraps each error of COMMIT. */
-const codeOf = (error: Foreign): unknown => (error.parent ?? error).code
-
 describe.each(manual)('$version $name on $driver', (setup) => {
   let on: Connected
   let locks: ReturnType<typeof createLocks>
-  const { insert, count, replace } = useLockedPlace(setup, (...ready) => {
+  const { insert, nextId, count, replace } = useLockedPlace(setup, (...ready) => {
     ;[on, locks] = ready
   })
 
@@ -80,6 +79,17 @@ describe.each(manual)('$version $name on $driver', (setup) => {
     expect(await count()).toBe(before + 2)
   })
 
+  it('refuses a start with hf, which would outlive the rollback', async () => {
+    const job = on.hf.job('welcome', () => {})
+    const open = await on.db.begin?.()
+    const refusal = await job.start(on.hf, undefined).catch((error: Error) => error.message)
+    await open?.rollback()
+    await open?.release?.()
+    // The helper for `pg` waits for a client first, so its BEGIN cannot mark this function.
+    if (setup.name !== 'pg') expect(refusal).toMatch(/would commit even if your open transaction rolled back/)
+    await job.start(on.hf, undefined)
+  })
+
   // SQLite runs one transaction at a time, so no other holder can write between BEGIN and COMMIT.
   if (!hasServer(setup)) return
 
@@ -92,6 +102,43 @@ describe.each(manual)('$version $name on $driver', (setup) => {
       }),
     )
     expect(await late.catch(codeOf)).toBe('STALE_FENCE')
+    expect(await count()).toBe(before)
+  })
+
+  it('keeps a lock that is taken inside until the end, even if a helper has returned the transaction', async () => {
+    const holders = async () => (await outside(() => locks.show('inside')))?.holders.length ?? 0
+    for (const end of ['commit', 'rollback'] as const) {
+      const open = (await sleep(1).then(() => on.db.begin?.())) as ManualTransaction
+      await locks.withLock('inside', async () => insert(open.tx))
+      expect(await holders()).toBe(1)
+      await open[end]()
+      await open.release?.()
+      await expect.poll(holders).toBe(0)
+    }
+  })
+
+  it('stores each confirmed debit of parallel transactions that take the lock inside', async () => {
+    const note = async () => Number((await on.read('select note from item where id = 0'))[0]?.note)
+    await on.db.raw(on.db.root, "insert into item (id, note) values (0, '100')")
+    const debit = () =>
+      transact(async (tx) => {
+        await locks.withLock('debit', async () =>
+          on.db.raw(tx, `update item set note = '${(await note()) - 1}' where id = 0`),
+        )
+        await sleep(20)
+      })
+    await Promise.all([debit(), debit(), debit()])
+    expect(await note()).toBe(97)
+  })
+
+  it('refuses a lock that is newer than the snapshot', async () => {
+    const before = await count()
+    const late = transact(async (tx) => {
+      await on.db.raw(tx, 'set transaction isolation level repeatable read')
+      await on.db.raw(tx, 'select 1 from item')
+      await locks.withLock('snapshot', async () => insert(tx))
+    })
+    await expect(late).rejects.toThrow(/newer than the snapshot/)
     expect(await count()).toBe(before)
   })
 
@@ -168,6 +215,34 @@ describe.each(manual)('$version $name on $driver', (setup) => {
       expect(await send('commit')).toMatchObject({ code: 'STALE_FENCE' })
     })
     expect(await count()).toBe(before)
+  })
+
+  it('refuses a start with hf after BEGIN, unless that is read-only', async () => {
+    const job = on.hf.job('greet', () => {})
+    const client = await takeClient()
+    await client.query('begin')
+    await expect(job.start(on.hf, undefined)).rejects.toThrow(
+      /would commit even if your open transaction rolled back/,
+    )
+    await job.start(client, undefined)
+    await client.query('commit')
+    await client.query('begin read only')
+    await job.start(on.hf, undefined)
+    await client.query('commit')
+  })
+
+  it('fences a single write on a client, and a whole transaction in one text', async () => {
+    const before = await count()
+    const client = await takeClient()
+    const script = () => client.query(`begin; insert into item (id) values (${nextId()}); commit`)
+    await locks.withLock('script', async () => {
+      await insert(client)
+      await script()
+      await replace('script')
+      await expect(insert(client)).rejects.toMatchObject({ code: 'STALE_FENCE' })
+      await expect(script()).rejects.toMatchObject({ code: 'STALE_FENCE' })
+    })
+    expect(await count()).toBe(before + 2)
   })
 
   it('keeps the order of statements that are not awaited', async () => {

@@ -1,5 +1,5 @@
 /** Tests of the adapter for Prisma 8 alone. Only the project `libraries` runs this file. */
-import { silentLog } from 'holdfast'
+import { outside, silentLog } from 'holdfast'
 import type { AdapterOptions } from 'holdfast/adapter'
 import { readVersioned, updateVersioned } from 'holdfast/lock'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -108,7 +108,7 @@ describe.each(['hf', 'db'] as const)('in %s.transaction', (opener) => {
   it('rejects a call on tx while a nested write could undo it', async () => {
     const shop = await openShop()
     const rival = await shop.pool.connect()
-    await rival.query('begin; insert into line values (1, 9)')
+    await outside(() => rival.query('begin; insert into line values (1, 9)'))
     await shop[opener].transaction(async (tx: Foreign) => {
       const created = tx.orm.public.cart.create({
         id: 1,
