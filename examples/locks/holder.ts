@@ -1,7 +1,7 @@
 /** A process that deposits into an account while it holds a lock, or while it leads. main.ts starts two of them. */
 import { readFileSync } from 'node:fs'
-import { holdfast, isHoldfastError, sql } from 'holdfast'
-import { createLocks, defineLeader, type FencedLock } from 'holdfast/lock'
+import { holdfast, isHoldfastError, outside, sql } from 'holdfast'
+import { createLocks, defineLeader, type FencedLock, type Term } from 'holdfast/lock'
 import { openEngine } from './engine.ts'
 
 export interface Part {
@@ -26,7 +26,7 @@ const locks = createLocks(hf, { engine, owner: name })
 
 if (role === 'leader') {
   await new Promise((resolve, reject) => {
-    const lead = (term: FencedLock) => deposit(term).then(resolve, reject)
+    const lead = (term: Term) => deposit(term).then(resolve, reject).then(term.resign)
     hf.worker([defineLeader(hf, 'example-teller', lead, { locks, ttlMs })])
       .start()
       .catch(reject)
@@ -34,10 +34,8 @@ if (role === 'leader') {
 } else if (isFenced) {
   await locks.withLock('example-account', deposit, { ttlMs })
 } else {
-  // This is the mistake: a lock from `acquire` fences nothing, unless it is passed to `fence`.
-  const lock = await locks.acquire('example-account', { ttlMs })
-  await deposit(lock)
-  await lock[Symbol.asyncDispose]() // unlike `release`, this does not throw if the engine has dropped the connection
+  // This is the mistake: `outside` leaves the lock's fence, so the write is as unprotected as with a bare lease.
+  await locks.withLock('example-account', (lock) => outside(() => deposit(lock)), { ttlMs })
 }
 await hf.close()
 await locks.close()

@@ -12,7 +12,7 @@ describeWith(await redisServer(), 'locks in Redis', (url) => {
   it('need no database', async () => {
     const client = new Redis(url)
     onTestFinished(() => client.disconnect())
-    const open = () => createLocks({ engine: redisLocks(client) })
+    const open = () => createLocks({ engine: redisLocks(client), fence: false })
     const name = crypto.randomUUID()
     expect(await open().withLock(name, () => open().tryAcquire(name))).toBeUndefined()
   })

@@ -40,5 +40,6 @@ export {
   fence,
   type LeaderDefinition,
   type LeaderOptions,
+  type UnfencedLocksOptions,
 } from '../locks.ts'
 export { lockRows, mergeVersioned, readVersioned, updateVersioned } from '../rows.ts'

@@ -1,6 +1,7 @@
 import type { LockEngine } from '../../concurrency/lock/engine.ts'
+import { EngineLocks } from '../../concurrency/lock/engine-locks.ts'
 import { type EtcdLike, etcdLocks } from '../../concurrency/lock/etcd/index.ts'
-import { EngineLocks, type Locks } from '../../concurrency/lock/locks.ts'
+import type { Locks } from '../../concurrency/lock/locks.ts'
 import { type RedisLike, redisLocks } from '../../concurrency/lock/redis/index.ts'
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { type ZookeeperLike, zookeeperLocks } from '../../concurrency/lock/zookeeper/index.ts'

@@ -4,7 +4,8 @@
  *
  * A candidate cycles through these states:
  * - Following: it waits in the lock's queue until the lock is granted.
- * - Leading: the work runs until it ends, the leader resigns or stops, or the lock is lost.
+ * - Leading: the term lasts until the work throws, the leader resigns or stops, or the lock is lost. It outlasts work that returns,
+ *   because that may have started a timer.
  * - Draining: `term.signal` has fired. The candidate waits for the work, and then releases the lock.
  * - Pausing: it waits for `campaignDelayMs`, and then joins the queue again.
  *
@@ -18,10 +19,11 @@ import { aborted, linkSignals } from '../../core/time/abort.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import type { FencedLock } from '../../primitives/fence/fence.ts'
 import { BackgroundPart, type Life } from '../../primitives/worker/background.ts'
-import { Fencing } from './fencing.ts'
-import type { ExclusiveLock } from './held-lock.ts'
+import { runGuarded } from '../../store/transaction/guards/guard-context.ts'
+import type { ExclusiveLock, HeldLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
+import type { KeptLock } from './renewal.ts'
 
 export interface ElectionSettings {
   readonly work: (term: Term) => Promise<void>
@@ -30,7 +32,7 @@ export interface ElectionSettings {
   readonly campaignDelayMs: number
 }
 
-/** One period of leadership. The transactions that are opened in it are fenced. */
+/** One period of leadership. Its writes are fenced. */
 export interface Term extends FencedLock {
   /** Fires when the term ends, and always before the lock can expire at the engine. */
   readonly signal: AbortSignal
@@ -172,8 +174,7 @@ export class Candidate extends BackgroundPart {
           : life.clock.sleep(DRAIN_TIMEOUT_MS, ended.signal).catch(() => {}),
       ]),
     )
-    const { locks, settings } = this.#election
-    const work = () => new Fencing(locks[INTERNALS], lock).run(() => settings.work(term))
+    const work = () => this.#work(term, lock as HeldLock as KeptLock, life)
     try {
       await Promise.race([Promise.resolve().then(() => asApplicationWork(work)), late])
     } catch (error) {
@@ -188,5 +189,24 @@ export class Candidate extends BackgroundPart {
       resigned.abort(new Error('the term has ended'))
       await lock[Symbol.asyncDispose]()
     }
+  }
+
+  /** Tasks that the work leaves running after an early return stay fenced for good, in case they ignore the end of the term. */
+  async #work(term: Term, { fencing }: KeptLock, life: Life): Promise<void> {
+    let isOver = false
+    let hasReturnedEarly = false
+    const run = async () => this.#election.settings.work(term)
+    const source = fencing?.sourceUntil(() => isOver && !hasReturnedEarly)
+    try {
+      await (source === undefined ? run() : runGuarded(source, run))
+      hasReturnedEarly = !term.signal.aborted
+    } finally {
+      isOver = true
+    }
+    if (!hasReturnedEarly) return
+    life.log.warn(
+      "the leader's function has returned, but its term goes on; call term.resign() to run it again, or wait for term.signal",
+    )
+    await aborted(term.signal)
   }
 }

@@ -14,6 +14,8 @@ export interface LockRequest {
   readonly ttlMs: number
   /** True if the caller has set no `ttlMs`, so that the engine may grant a longer one. */
   readonly isDefaultTtl?: boolean
+  /** The store that fences the lock. An engine that keeps its locks there can record the token with the grant. */
+  readonly fencedIn?: object | undefined
 }
 
 /** The default `ttlMs` for engines that support an arbitrary time to live. */
@@ -33,6 +35,8 @@ export interface LockGrant {
   readonly ttlMs: number
   /** The lease cannot expire at the engine before this time. Compare it with `clock.monotonic()`. */
   readonly validUntilMs: number
+  /** The name of the fence's row, if the engine has recorded the token. */
+  readonly recordedAs?: string | undefined
 }
 
 export interface EnqueueOptions {
@@ -79,6 +83,10 @@ export interface LockInfo {
  */
 export interface LockEngine {
   readonly name: string
+  /** Tells this engine's locks from equal names in another engine of its kind. Read it after a grant. */
+  readonly namespace?: string
+  /** True if a recreated server counts its tokens from the start again. `renew` must then never confirm a former holder. */
+  readonly mayRestartTokens?: boolean
   readonly clock: Clock
   /** True if calls run in the order in which they were made. A request can then follow a release at once. */
   readonly isPipelined?: boolean

@@ -12,29 +12,26 @@ export class LockUse implements HeldLock {
   readonly holder: string
   readonly token: bigint
   readonly ttlMs: number
+  readonly fencing: Fencing | undefined
+  isReleased = false
   /** Called when the lock is lost, or when this use has ended. */
   onEnded: (() => void) | undefined
   readonly #lock: KeptLock
-  readonly #fencing: Fencing
   readonly #leave: () => Promise<boolean>
   readonly #ended: LinkedSignal
   #releasing: Promise<boolean> | undefined
 
-  constructor(lock: KeptLock, mode: LockMode, fencing: Fencing, leave: () => Promise<boolean>) {
+  constructor(lock: KeptLock, mode: LockMode, fencing: Fencing | undefined, leave: () => Promise<boolean>) {
     this.name = lock.name
     this.mode = mode
     this.holder = lock.holder
     this.token = lock.token
     this.ttlMs = lock.ttlMs
     this.#lock = lock
-    this.#fencing = fencing
+    this.fencing = fencing
     this.#leave = leave
     this.#ended = linkSignals(lock.signal)
     this.#ended.signal.addEventListener('abort', () => this.#releasing === undefined && this.onEnded?.())
-  }
-
-  get fencing(): Fencing {
-    return this.#fencing
   }
 
   get signal(): AbortSignal {
@@ -54,6 +51,7 @@ export class LockUse implements HeldLock {
   }
 
   release(): Promise<boolean> {
+    this.isReleased = true
     if (this.#releasing !== undefined) return this.#releasing
     const wasHeld = this.isHeld()
     this.#releasing = this.#leave()

@@ -27,7 +27,7 @@ import { after } from '../../core/time/timer.ts'
 import type { LockUse } from './lock-use.ts'
 import type { KeptLock, LockKeeper } from './renewal.ts'
 
-type OpenLock = KeptLock | LockUse
+export type OpenLock = KeptLock | LockUse
 
 interface Call {
   /** The running `withLock` calls inside which this call was made. */
@@ -84,6 +84,7 @@ export class OpenCalls {
     } finally {
       call.state = 'holding'
       await lock[Symbol.asyncDispose]()
+      if (lock.isHeld()) this.keep(lock)
       if (this.#isClosed && !isOfRunningCode(call))
         await release([...this.#calls].filter(({ callers }) => callers.includes(call)))
       this.#end(call)
@@ -99,7 +100,7 @@ export class OpenCalls {
   }
 
   /** Keeps the engine open for a lock that a transaction will release. `close` neither releases it nor waits for it. */
-  keep(lock: KeptLock): void {
+  keep(lock: OpenLock): void {
     const call = this.#begin(undefined, new WorkerCode())
     call.lock = lock
     call.state = 'holding'
@@ -246,7 +247,15 @@ function release(calls: readonly Call[]): Promise<unknown> {
   const free = calls.filter(
     ({ state, callers }) => state === 'holding' && callers.every((caller) => caller.state !== 'running'),
   )
-  return Promise.all(free.map(({ lock }) => lock?.[Symbol.asyncDispose]()))
+  return Promise.all(free.map(({ lock }) => lock && takeAway(lock)))
+}
+
+/** The holder may still be running, so its writes stay fenced until it releases the lock itself. */
+function takeAway(lock: OpenLock): Promise<void> {
+  const { isReleased } = lock
+  const released: Promise<void> = Object.getPrototypeOf(lock)[Symbol.asyncDispose].call(lock)
+  lock.isReleased = isReleased
+  return released
 }
 
 function endOf(call: Call): Promise<void> {

@@ -31,6 +31,7 @@ import { within } from '../../core/time/timer.ts'
 import { LeaseDeadline, type LeaseDeadlines } from '../../primitives/lease/lease-deadline.ts'
 import type { LockEngine, LockGrant, LockMode, LockRequest } from './engine.ts'
 import { nonRetryableError } from './errors.ts'
+import type { Fencing } from './fencing.ts'
 import type { HeldLock } from './held-lock.ts'
 import type { LockObserver } from './observer.ts'
 import { LOCK_REPLY_TIMEOUT_MS } from './withdraw.ts'
@@ -50,6 +51,11 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly mode: LockMode
   readonly holder: string
   readonly token: bigint
+  readonly recordedAs: string | undefined
+  /** Set for an exclusive lock, unless it has no database. */
+  fencing: Fencing | undefined
+  /** True once its holder has released it. The engine may not have been told yet. */
+  isReleased = false
   /**
    * Called when the lock is lost, or as soon as a new request would reach the engine after this lock's
    * release. A pipelined engine need not have replied to the release by then.
@@ -63,6 +69,10 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
   /** The time of the next renewal. It is `Infinity` while a renewal is in flight. */
   #renewAtMs: number
   #failures = 0
+  /** The number of transactions and writes that delay the release. */
+  #keepers = 0
+  #isKeepable = true
+  #isReleaseDue = false
   #releasing: Promise<boolean> | undefined
 
   constructor(
@@ -76,6 +86,7 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
     this.mode = request.mode
     this.holder = request.holder
     this.token = grant.token
+    this.recordedAs = grant.recordedAs
     this.#keeper = keeper
     this.#request = request
     this.#observer = observer
@@ -96,7 +107,49 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
     if (reason !== RELEASED && this.#releasing === undefined) this.#report()
   }
 
+  /** Delays the release until the returned function is called, so that a write that was not awaited is still protected. */
+  keep(): () => Promise<void> {
+    this.#keepers += 1
+    return async () => {
+      this.#keepers -= 1
+      await this.#releaseIfDue()
+    }
+  }
+
+  /** Lets the release take effect at once, because the work that keeps the lock is waiting for it. */
+  stopKeeping(): void {
+    this.#isKeepable = false
+    void this.#releaseIfDue()
+  }
+
+  get #isKept(): boolean {
+    return this.#keepers > 0 && this.#isKeepable && this.isHeld()
+  }
+
+  async #releaseIfDue(): Promise<void> {
+    if (!this.#isReleaseDue || this.#isKept) return
+    this.#isReleaseDue = false
+    await this.#releaseNow().catch((error: unknown) => this.#warn(error))
+  }
+
+  /** Asks the engine whether this holder still has the lock. */
+  async confirm(): Promise<boolean> {
+    const { engine } = this.#keeper
+    try {
+      return (await within(engine.clock, LOCK_REPLY_TIMEOUT_MS, engine.renew(this.#request))) !== undefined
+    } catch (cause) {
+      if (!this.isHeld()) return false // a pause has outlasted both the request and the lock
+      throw this.#unavailable('renew', cause)
+    }
+  }
+
   release(): Promise<boolean> {
+    this.isReleased = true
+    this.#isReleaseDue = this.#isKept
+    return this.#isReleaseDue ? Promise.resolve(true) : this.#releaseNow()
+  }
+
+  #releaseNow(): Promise<boolean> {
     this.#releasing ??= this.#release().finally(() => this.#report())
     if (this.#keeper.engine.isPipelined) this.onFreed?.()
     return this.#releasing
@@ -104,9 +157,11 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   /** Never rejects, so that a failed release cannot hide an error from the `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release().catch((error: unknown) => {
-      this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })
-    })
+    await this.release().catch((error: unknown) => this.#warn(error))
+  }
+
+  #warn(error: unknown): void {
+    this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })
   }
 
   protected lostError(reason: string, options: ErrorOptions): Error {
@@ -155,11 +210,15 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
       )
       return wasHeld && existed
     } catch (cause) {
-      throw (
-        nonRetryableError(engine, cause) ??
-        new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'release', name: this.name }, { cause })
-      )
+      throw this.#unavailable('release', cause)
     }
+  }
+
+  #unavailable(action: 'renew' | 'release', cause: unknown): Error {
+    return (
+      nonRetryableError(this.#keeper.engine, cause) ??
+      new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action, name: this.name }, { cause })
+    )
   }
 
   #renewalTime(validUntilMs: number): number {

@@ -1,162 +1,146 @@
 /**
- * Fences the transactions of a lock's holder, without a call of `fence`.
+ * Fences the writes of a lock's holder, without a call of `fence`. The rule has two parts:
  *
- * `fence` locks its row for the whole transaction, so the parallel transactions of one holder would take turns. On
- * PostgreSQL, the automatic fence therefore has two parts:
- *
- * 1. Before the holder's first read, its token is *recorded*, and that commits by itself.
- * 2. Each transaction *checks* the row together with its COMMIT, and locks it `for share`.
+ * 1. When the lock is granted, its token is *recorded*, and that commits by itself (holding.ts).
+ * 2. Each write of the holder commits together with a *check* of that row, which locks it `for share`.
  *
  * If a former holder's check comes before the record, the record waits for its commit, so the new holder reads what
- * it wrote. Otherwise the check fails. SQLite has one writer, so there each transaction records before its COMMIT.
+ * it wrote. Otherwise the check fails. Unlike `fence`, this lets the transactions of one holder run in parallel.
+ *
+ * A transaction records the token itself if it is on another store, if the record is about to expire, or if the
+ * transaction has kept the grant from recording it.
  *
  * The row is the one that `fence` uses, so a holder that calls `fence` and one that does not exclude each other.
- * fence-statements.ts explains when it expires.
  */
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { Session, Statement } from '../../store/engine/engine.ts'
-import { sql } from '../../store/sql/sql.ts'
-import type { Store, Transaction } from '../../store/store.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { Statement } from '../../store/engine/engine.ts'
+import type { Sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import { checkBriefly } from '../../store/transaction/brief-wait.ts'
 import type { Guard } from '../../store/transaction/guard.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
-import { BRIEF_WAIT_MS } from '../../store/transaction/second-connection.ts'
-import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { toStatement } from '../../store/transaction/to-statement.ts'
-import { isFencedByCaller, staleFence } from './fence.ts'
-import {
-  checkStatement,
-  type EngineToken,
-  FENCE_RETENTION_MS,
-  readStaleError,
-  recordStatement,
-} from './fence-statements.ts'
-
-/** One grant of an exclusive lock. */
-export interface Holding extends EngineToken {
-  /** When the token was last recorded in each store, on that store's monotonic clock. */
-  readonly recordedAtMs: WeakMap<Store, number>
-  /** True if the lock no longer protects the transactions that are still open. */
-  readonly isWaived: boolean
-  /** Throws if the lock is known to be another holder's, who may not have recorded a token yet. */
-  assertNotReplaced(store: Store): Promise<void>
-}
+import { isFencedByCaller } from './fence.ts'
+import { checkStatements, FENCE_RETENTION_MS, readCheckError } from './fence-statements.ts'
+import { type Holding, hasOneWriter, recordBriefly } from './holding.ts'
 
 /** A holder records its token again after this time, so that its row does not expire. */
 const RECORD_INTERVAL_MS = FENCE_RETENTION_MS / 6
 
+/** The fence of one lock in one transaction. */
 export class AutomaticFence implements Guard<OwnScope> {
+  readonly store: Store
   readonly #holding: Holding
-  readonly #store: Store
   /** True if the lock was acquired after the transaction had begun. */
-  #isLate = false
-  #usesRow = true
-  /** Set if the token will have been recorded once this transaction has committed. */
-  #recordingAtMs: number | undefined
+  readonly #isLate: boolean
+  /** True if another transaction of the caller has locked the row, and so protects this one. */
+  readonly #isCovered: boolean
+  #isRowBusy = false
 
-  constructor(holding: Holding, store: Store) {
+  /** @throws LOCK_LOST, CONFIG_INVALID if the holder must not write */
+  constructor(holding: Holding, store: Store, isLate = false) {
+    holding.assertCheckable(store)
+    this.store = store
     this.#holding = holding
-    this.#store = store
-  }
-
-  async prepare(commitsAhead: boolean): Promise<void> {
-    const store = this.#store
-    await this.#holding.assertNotReplaced(store)
-    // A standby may have been promoted since the last check.
-    if (store.schemaCheck.state === 'passed' && !hasFences(store)) await requireSchema(store)
-    this.#usesRow = !isFencedByCaller(this.#holding.resource)
-    if (this.#mustRecord && !commitsAhead) await this.#recordAlone()
-  }
-
-  async begin(tx: OwnScope, session: Session): Promise<void> {
-    if (!this.#mustRecord) return
-    if (session.commitAhead === undefined) return this.#record(tx)
-    this.#recordingAtMs = this.#store.clock.monotonic()
-    session.commitAhead(
-      toStatement(this.#store, recordStatement(this.#store, this.#holding, true), undefined),
-    )
-  }
-
-  /**
-   * Replaces `prepare` and `begin` for a lock that is acquired inside `tx`. Above read committed, the transaction's
-   * snapshot is older than the record, so a check would always fail. PostgreSQL itself prevents lost updates there.
-   */
-  async join(tx: OwnScope): Promise<void> {
-    this.#isLate = true
-    this.#usesRow = !isFencedByCaller(this.#holding.resource) && !tx.hasOneSnapshot
-    if (this.#mustRecord) await this.#record(tx)
-  }
-
-  /** Replaces `begin`, or `join` if `isLate`, in a transaction of the application's library. On SQLite, it is the check too. */
-  *beginInLibrary(tx: Transaction, isLate: boolean): Steps<void> {
-    const store = this.#store
     this.#isLate = isLate
-    if (store.dialect.singleWriter) return hasFences(store) ? yield* this.#recordOrThrow(tx) : undefined
-    if (isLate && this.#mustRecord) {
-      const [row] = yield* query(tx, sql`select current_setting('transaction_isolation') as level`)
-      this.#usesRow = row?.level === 'read committed' && !isFencedByCaller(this.#holding.resource)
-      if (this.#usesRow) yield* wait(this.#recordAlone())
-    }
-    if (this.#mustRecord) yield* execute(tx, recordStatement(store, this.#holding, false))
+    this.#isCovered = isFencedByCaller(holding)
   }
 
-  async check(tx: Transaction & Partial<Pick<OwnScope, 'writeLock'>>): Promise<Statement | undefined> {
-    const [holding, store] = [this.#holding, this.#store]
-    if (holding.isWaived) return undefined
+  /** Does whatever needs another connection. Usually there is nothing to wait for. */
+  prepare(): Promise<void> | undefined {
+    const isReady =
+      this.#holding.isHeld() && this.#hasTable && (hasOneWriter(this.store) || !this.#mustRecord)
+    return isReady ? undefined : this.#prepare()
+  }
+
+  /** The statements that must precede the transaction's first read. The list is usually empty. */
+  get opening(): Sql[] {
+    return this.#isRowBusy || (this.#isLate && hasOneWriter(this.store)) ? this.#statements(true) : []
+  }
+
+  /** The statements that must commit with its writes. */
+  get checks(): Sql[] {
+    return this.#statements(hasOneWriter(this.store))
+  }
+
+  /** True if `opening` locks the row, so that the caller's other transactions must not wait for it. */
+  get locksRow(): boolean {
+    return this.#isRowBusy
+  }
+
+  compile(statements: readonly Sql[]): Statement[] {
+    return statements.map((statement) => toStatement(this.store, statement, undefined))
+  }
+
+  async begin(tx: OwnScope): Promise<void> {
+    const { opening } = this
+    if (opening.length > 0) await tx.innermost.runWrites(this.compile(opening))
+  }
+
+  async check(tx: OwnScope): Promise<Statement[]> {
+    if (this.#holding.replacedIn.has(tx)) return []
     // While a transaction has the only write lock, no other holder can have written.
-    if (!tx.writeLock?.isHeld) await holding.assertNotReplaced(store)
-    if (!this.#usesRow || !hasFences(store)) return undefined
-    if (!store.dialect.singleWriter) return checkStatement(store, holding, this.#isLate)
-    this.#recordingAtMs = store.clock.monotonic()
-    await runSteps(this.#recordOrThrow(tx))
-    return undefined
+    if (!tx.writeLock?.isHeld) await this.assertNotReplaced()
+    return this.compile(this.checks)
+  }
+
+  assertNotReplaced(): Promise<void> | undefined {
+    this.#holding.assertCheckable(this.store)
+    return this.#holding.isHeld() ? undefined : this.#holding.assertNotReplaced()
   }
 
   explain(error: unknown): unknown {
-    const { resource, token: presented } = this.#holding
-    const current = readStaleError(error, this.#holding)
-    return current === undefined ? error : new HoldfastError('STALE_FENCE', { resource, presented, current })
+    const { resource, token: presented, records } = this.#holding
+    const current = readCheckError(error, this.#holding)
+    if (current === undefined) return error
+    // If a failover has lost the record, the holder's next transaction makes it again.
+    if (current === 'snapshot' || current < presented) records.delete(this.store)
+    return current === 'snapshot'
+      ? olderSnapshot(resource)
+      : new HoldfastError('STALE_FENCE', { resource, presented, current })
   }
 
-  committed(): void {
-    if (this.#recordingAtMs !== undefined) this.#holding.recordedAtMs.set(this.#store, this.#recordingAtMs)
+  async #prepare(): Promise<void> {
+    const { store } = this
+    await this.assertNotReplaced()
+    // A standby may have been promoted since the last check.
+    if (!this.#hasTable && store.schemaCheck.state !== 'failed')
+      await checkBriefly(store, () => requireSchema(store).catch(() => {}))
+    if (this.#mustRecord && !hasOneWriter(store))
+      this.#isRowBusy = (await recordBriefly(this.#holding, store)) === 'busy'
   }
 
-  *#recordOrThrow(tx: Transaction): Steps<void> {
-    const changed = yield* execute(tx, recordStatement(this.#store, this.#holding, false))
-    if (changed !== 1) throw yield* staleFence(tx, this.#holding)
+  #statements(mayRecord: boolean): Sql[] {
+    if (this.#isCovered || !this.#hasTable) return []
+    return checkStatements(this.store, this.#holding, {
+      resource: this.#holding.records.get(this.store)?.resource,
+      isLate: this.#isLate,
+      records: mayRecord && this.#mustRecord,
+    })
   }
 
   get #mustRecord(): boolean {
-    const store = this.#store
-    if (!this.#usesRow || store.dialect.singleWriter || !hasFences(store)) return false
-    const recordedAtMs = this.#holding.recordedAtMs.get(store) ?? Number.NEGATIVE_INFINITY
-    return store.clock.monotonic() - recordedAtMs > RECORD_INTERVAL_MS
+    const [holding, store] = [this.#holding, this.store]
+    const recordedAtMs = holding.records.get(store)?.atMs ?? Number.NEGATIVE_INFINITY
+    const isDue = store.clock.monotonic() - recordedAtMs > RECORD_INTERVAL_MS
+    return isDue && !this.#isCovered && this.#hasTable && holding.isHeld()
   }
 
-  /** If no second connection is free, or another transaction has locked the row, `tx` records the token itself. */
-  async #record(tx: OwnScope): Promise<void> {
-    await this.#recordAlone()
-    if (this.#mustRecord) await tx.innermost.execute(recordStatement(this.#store, this.#holding, false))
-  }
-
-  /** Gives up quickly, because the caller may hold the last connection, and renewals share the urgent one. */
-  async #recordAlone(): Promise<void> {
-    const store = this.#store
-    if (store.dialect.notify === undefined) return // PGlite has only one connection
-    const atMs = store.clock.monotonic()
-    try {
-      const limits = { urgent: true, timeoutMs: BRIEF_WAIT_MS }
-      await store.autocommitExecute(recordStatement(store, this.#holding, true), limits)
-      this.#holding.recordedAtMs.set(store, atMs)
-    } catch (error) {
-      if (!isHoldfastError(error, 'TRANSACTION_TIMEOUT') && !isHoldfastError(error, 'COMMIT_UNKNOWN'))
-        throw error
-    }
+  /** The lock's own store must have the table. Another may lack it, be a standby, or have a role that can only read it. */
+  get #hasTable(): boolean {
+    const { schemaCheck, dialect } = this.store
+    if (this.store === this.#holding.store) return true
+    return schemaCheck.state === 'passed' && (dialect.singleWriter || schemaCheck.canWriteFences === true)
   }
 }
 
-/** False without Holdfast's tables, on a standby, and for a role that can only read them. */
-function hasFences({ schemaCheck, dialect }: Store): boolean {
-  return schemaCheck.state === 'passed' && (dialect.singleWriter || schemaCheck.fencingRole !== undefined)
+export function olderSnapshot(name: string): HoldfastError {
+  return new HoldfastError('CONFIG_INVALID', {
+    subject: `the lock "${name}"`,
+    problems: [
+      "it is newer than the snapshot of its transaction, which therefore cannot see the previous holder's writes; " +
+        'acquire the lock before the transaction, or use the isolation level read committed',
+    ],
+  })
 }

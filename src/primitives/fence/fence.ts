@@ -12,7 +12,7 @@ import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
-import { enclosingLibraryTransactions } from '../../store/transaction/library-transaction.ts'
+import { enclosingLibraryTransactions } from '../../store/transaction/guards/library-transaction.ts'
 import type { Scope } from '../../store/transaction/scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 
@@ -43,14 +43,22 @@ export interface FencedLock {
   readonly holder: string
 }
 
-/** The resources whose rows each transaction has locked with `fence`. */
-const fencedResources = sharedByCopies('fencedResources', () => new WeakMap<object, Set<string>>())
+/** For each transaction, the resources whose rows it has locked, and the holders for which it did. */
+const fencedRows = sharedByCopies('fencedRows', () => new WeakMap<object, Map<string, string>>())
 
-/** True if an open transaction of the caller has locked this row, so that a second connection would wait for it. */
-export function isFencedByCaller(resource: string): boolean {
-  return [...enclosingScopes(), ...enclosingLibraryTransactions()].some((scope) =>
-    fencedResources.get(scope)?.has(resource),
-  )
+export function noteFencedRow(tx: object, { resource, holder }: FenceOptions): void {
+  fencedRows.getOrInsertComputed(tx, () => new Map()).set(resource, holder)
+}
+
+/**
+ * True if an open transaction of the caller has locked this row, so that a second connection would wait for it. A manual
+ * transaction may belong to a parallel task, so it only counts for the same holder.
+ */
+export function isFencedByCaller({ resource, holder }: FenceOptions): boolean {
+  return [...enclosingScopes(), ...enclosingLibraryTransactions()].some((tx) => {
+    const fencedFor = fencedRows.get(tx)?.get(resource)
+    return 'isManual' in tx && tx.isManual ? fencedFor === holder : fencedFor !== undefined
+  })
 }
 
 /** Like `checkFences`, but a rejected transaction cannot commit, even if the caller catches the error. */
@@ -81,8 +89,7 @@ export function* checkFences(
   }
   const options = toFenceOptions('fence', given)
   const scope = enclosingScopes().at(-1) ?? enclosingLibraryTransactions()[0]
-  if (scope)
-    fencedResources.set(scope, (fencedResources.get(scope) ?? new Set<string>()).add(options.resource))
+  if (scope) noteFencedRow(scope, options)
   yield* wait(channels.fence.trace({ ...options }, () => runSteps(checkFence(tx, options))))
 }
 
@@ -91,7 +98,7 @@ function* checkFence(tx: Transaction, options: FenceOptions): Steps<void> {
 }
 
 /** Returns the error for a token that the fence has rejected. */
-export function* staleFence(tx: Transaction, { resource, token }: FenceOptions): Steps<Error> {
+function* staleFence(tx: Transaction, { resource, token }: FenceOptions): Steps<Error> {
   const [row] = yield* query<{ token: string | number | bigint }>(
     tx,
     sql`select token from ${tx.store.table('fence')} where resource = ${resource}`,

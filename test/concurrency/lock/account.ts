@@ -1,4 +1,4 @@
-import { holdfast, type OwnTransaction, silentLog, sql } from 'holdfast'
+import { holdfast, type OwnTransaction, outside, silentLog, sql } from 'holdfast'
 import { createLocks } from 'holdfast/lock'
 import { onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
@@ -24,7 +24,8 @@ export async function openAccount(kind: StoreKind = 'postgres') {
     connect,
     locks: createLocks(database.hf),
     isHeld: async (name: string) => (await observer.locks.show(name)) !== undefined,
-    balance: async () => Number((await database.query('select balance from account'))[0]?.balance),
+    balance: async () =>
+      Number((await outside(() => database.query('select balance from account')))[0]?.balance),
   }
 }
 

@@ -191,7 +191,7 @@ describeWith(await zookeeperServer(), 'acquire on ZooKeeper', (url) => {
     for (const path of [top, `${top}/team`, `${top}/team/locks`]) await call('create', path)
     for (const path of [top, `${top}/team`]) await call('setACL', path, ACL.READ_ACL_UNSAFE, -1)
     for (const root of [`${top}/team/locks`, `${top}/team/locks/new/deep`]) {
-      await using locks = createLocks({ engine: zookeeperLocks(open, { root }) })
+      await using locks = createLocks({ engine: zookeeperLocks(open, { root }), fence: false })
       expect(await Promise.all(['a', 'a', 'b'].map((name) => locks.withLock(name, () => name)))).toHaveLength(
         3,
       )

@@ -8,7 +8,6 @@ import { readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
-import { holdfast } from 'holdfast'
 import { createLocks, defineLeader, type Term } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
@@ -65,7 +64,7 @@ describeWith(installed, 'Redis', () => {
       await client.config('SET', 'maxmemory', maxmemory)
       await client.config('SET', 'maxmemory-policy', policy)
       const log = { warn: vi.fn(), error: vi.fn() }
-      await using locks = createLocks(holdfast('sqlite::memory:'), { engine: redisLocks(client), log })
+      await using locks = createLocks({ engine: redisLocks(client), log, fence: false })
       for (const name of ['first', 'second']) await locks.withLock(name, async () => {})
       expect(log.warn.mock.calls.map(String)).toEqual(warnings.map((text) => expect.stringMatching(text)))
     }

@@ -45,6 +45,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
     it.for(CASES[kind])('serve all clients while a %s is %s', async ([role, fault]) => {
       await using cluster = await open()
       const hf = holdfast('sqlite::memory:', { log: silentLog })
+      await hf.migrate()
       const hosts = cluster.nodes.map(({ url }) => url)
       const opened: Locks[] = []
       function connect(): Locks {

@@ -47,7 +47,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', () => {
       onClient?.(client)
       return client
     })
-    const locks = createLocks({ engine })
+    const locks = createLocks({ engine, fence: false })
     onTestFinished(() => locks.close())
     return locks
   }

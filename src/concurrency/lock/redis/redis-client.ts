@@ -1,6 +1,8 @@
 /** The methods of an `ioredis` client or cluster that the engine calls. */
 export interface RedisLike {
-  readonly options?: { readonly keyPrefix?: string | undefined }
+  readonly options?: { readonly keyPrefix?: string | undefined; readonly db?: number | undefined }
+  /** Has the database that SELECT has chosen. */
+  readonly condition?: { readonly select?: number } | null
   readonly status?: string
   evalsha(sha: string, keys: number, ...args: (string | number)[]): Promise<unknown>
   eval(script: string, keys: number, ...args: (string | number)[]): Promise<unknown>

@@ -113,6 +113,11 @@ class RedisEngine implements LockEngine {
     this.clock = clock
   }
 
+  get namespace(): string {
+    const { options, condition } = this.#client
+    return `${condition?.select ?? options?.db ?? 0}/${options?.keyPrefix ?? ''}${this.#prefix}`
+  }
+
   ttlBounds() {
     return { minMs: TTL_MIN_MS, defaultMs: DEFAULT_TTL_MS, maxMs: TIMER_MAX_MS }
   }

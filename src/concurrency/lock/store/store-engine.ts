@@ -1,6 +1,11 @@
 import { consoleLog, type Log } from '../../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
+import {
+  type FenceRow,
+  grantAndRecordStatement,
+  recordStatement,
+} from '../../../primitives/fence/fence-statements.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import type { OpenListenClient } from '../../../store/listener.ts'
 import { type Listening, listen, notify } from '../../../store/notifications.ts'
@@ -44,6 +49,12 @@ import { wakersOf } from './wakers.ts'
  * a waiter starts to listen for notifications, unless it expects to get the lock soon.
  */
 const LISTEN_FROM_MS = 2 * POLL_MAX_MS
+
+interface Granted {
+  readonly token: string
+  readonly fence?: string | null | undefined
+}
+
 /** The state of a waiter after its last write. All times are on the monotonic clock. */
 interface Wait {
   readonly pace: PollPace
@@ -103,6 +114,11 @@ class StoreEngine implements LockEngine {
     })
   }
 
+  /** The first grant has read the id. */
+  get namespace(): string {
+    return this.#store.schemaCheck.storeId ?? ''
+  }
+
   get clock() {
     return this.#store.clock
   }
@@ -122,8 +138,10 @@ class StoreEngine implements LockEngine {
     const wasListening = this.#listener?.working
     const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
     if (!this.#contended.has(request)) {
-      const [row] = await this.#write<{ token: string }>(enqueueIfEmptyStatement(this.#store, request))
-      if (row !== undefined) return { kind: 'held', token: BigInt(row.token), ttlMs, validUntilMs }
+      const row = await this.#grantIfEmpty(request)
+      const recordedAs = row?.fence ?? undefined
+      if (row !== undefined)
+        return { kind: 'held', token: BigInt(row.token), ttlMs, validUntilMs, recordedAs }
     }
     let queue = this.#sleeping.delete(request) ? queueOf(await renewWithOthers(this.#store, request)) : []
     if (!queue.some((entry) => entry.holder === holder))
@@ -138,6 +156,32 @@ class StoreEngine implements LockEngine {
       ahead: index,
       pollInMs: this.#planWait(request, queue, validUntilMs, wasListening),
     }
+  }
+
+  /** Records the token in the same commit if it can, so that a fenced lock costs no more round trips than another. */
+  async #grantIfEmpty(request: LockRequest): Promise<Granted | undefined> {
+    const store = this.#store
+    const grant = enqueueIfEmptyStatement(store, request)
+    const { storeId: namespace, hasCitus } = store.schemaCheck
+    if (request.fencedIn !== store || namespace === undefined || hasCitus)
+      return (await this.#write<Granted>(grant))[0]
+    const lock = {
+      resource: request.name,
+      holder: request.holder,
+      engine: this.name,
+      namespace,
+      mayRestart: false,
+    }
+    if (store.dialect.writableCte)
+      return (await this.#write<Granted>(grantAndRecordStatement(store, grant, lock)))[0]
+    return store.transaction(async (tx) => {
+      const [row] = await tx.query<Granted>(grant)
+      if (row === undefined) return undefined
+      const [recorded] = await tx.query<FenceRow>(
+        recordStatement(store, { ...lock, token: BigInt(row.token) }),
+      )
+      return { token: row.token, fence: recorded?.resource }
+    }, URGENT)
   }
 
   /** Decides how a waiter continues after a write, and returns the time until its next poll. */

@@ -6,6 +6,7 @@ interface DriverInternals {
     on?(event: 'state', listener: (state: number) => void): void
     setState?(state: number): void
     readonly servers?: readonly unknown[]
+    readonly chrootPath?: string
     pendingBuffer?: unknown
     xid?: number
     socket?: { destroy(): void }
@@ -42,6 +43,11 @@ const XID_MAX = 2 ** 31 - 2 ** 24
 export function wrapRequestNumbers(client: ZookeeperLike): void {
   const { connectionManager: manager } = client as DriverInternals
   if (manager?.xid !== undefined && manager.xid >= XID_MAX) manager.xid = 1
+}
+
+/** Returns the path at the end of the connection string, below which the client keeps all nodes. */
+export function chrootOf(client: ZookeeperLike): string {
+  return (client as DriverInternals | undefined)?.connectionManager?.chrootPath ?? ''
 }
 
 export function hasSeveralServers(client: ZookeeperLike): boolean {

@@ -12,6 +12,7 @@ import {
 import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'
+import { chrootOf } from './driver.ts'
 import { entryPrefix, hasOrder, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
 import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
@@ -84,6 +85,7 @@ interface Waiter {
 
 class ZookeeperEngine implements LockEngine {
   readonly name = 'ZooKeeper locks'
+  readonly mayRestartTokens = true
   readonly clock: Clock
   readonly #open: () => ZookeeperLike
   readonly #root: string
@@ -97,14 +99,23 @@ class ZookeeperEngine implements LockEngine {
   readonly #granted = new Set<string>()
   /** The releases to retry (holder to lock name). A node never expires while its session is alive. */
   readonly #failedReleases = new Map<string, string>()
+  #chroot = ''
   #isRetrying = false
   #session: ZookeeperSession | undefined
   #closed = false
 
   constructor(open: () => ZookeeperLike, root: string, clock: Clock) {
-    this.#open = open
+    this.#open = () => {
+      const client = open()
+      this.#chroot = chrootOf(client)
+      return client
+    }
     this.#root = root
     this.clock = clock
+  }
+
+  get namespace(): string {
+    return this.#chroot + this.#root
   }
 
   ttlBounds() {

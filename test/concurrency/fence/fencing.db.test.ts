@@ -9,7 +9,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type StoreKind, storeKinds } from '#support/stores'
 import { inEmptyContext } from '../../../src/core/diagnostics/async-context.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { debit, meeting, openAccount, times } from './account.ts'
+import { debit, meeting, openAccount, times } from '../lock/account.ts'
 
 const STALE = { code: 'STALE_FENCE', outcome: 'not-applied' }
 
@@ -100,7 +100,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(await balance()).toBe(98)
   })
 
-  it('replaces the token of another engine, and deletes expired rows, but not those of fence', async () => {
+  it('ignores the token of another engine, and deletes expired rows, but not those of fence', async () => {
     const { hf, locks, query, balance } = await open(kind)
     const table = sql.raw(kind === 'postgres' ? 'holdfast.holdfast_fence' : 'holdfast_fence')
     await locks.withLock('account', () => hf.transaction(debit))
@@ -209,15 +209,24 @@ it('lets a callback switch its role, its isolation level or its access mode', as
   expect(await balance()).toBe(96)
 })
 
-it('lets serializable transactions take a lock after their first read, and call fence', async () => {
-  const { hf, locks, balance } = await open()
-  const pay = async (tx: OwnTransaction) => {
-    await tx.query('select 1')
-    await locks.withLock('account', (lock) => fence(hf, tx, lock).then(() => debit(tx)))
-  }
-  await times(3, () => hf.transaction(pay, { isolation: 'serializable' }))
-  expect(await balance()).toBe(97)
-})
+it.for(['repeatable-read', 'serializable'] as const)(
+  'refuses a lock that is newer than the snapshot at %s, but not one that comes first',
+  async (isolation) => {
+    const { hf, locks, balance } = await open()
+    const pay = (tx: OwnTransaction) =>
+      locks.withLock('account', (lock) => fence(hf, tx, lock).then(() => debit(tx)))
+    await times(3, () => hf.transaction(pay, { isolation }))
+    const late = hf.transaction((tx) => tx.query('select 1').then(() => pay(tx)), { isolation })
+    await expect(late).rejects.toThrow(/newer than the snapshot/)
+    const unannounced = hf.transaction(async (tx) => {
+      await tx.execute(`set transaction isolation level ${isolation.replace('-', ' ')}`)
+      await tx.query('select 1')
+      await locks.withLock('account', () => debit(tx))
+    })
+    await expect(unannounced).rejects.toThrow(/newer than the snapshot/)
+    expect(await balance()).toBe(97)
+  },
+)
 
 it('lets a second client write inside a transaction that has called fence', async () => {
   const { hf, locks, bob, balance } = await open()
@@ -227,21 +236,25 @@ it('lets a second client write inside a transaction that has called fence', asyn
   expect(await balance()).toBe(99)
 })
 
-it('commits a transaction that the callback did not await', async () => {
-  const { hf, locks, replace } = await open()
-  const [begun, replaced] = [deferred<void>(), deferred<void>()]
-  const { audit } = await locks.withLock('account', async () => {
-    const audit = hf.transaction(async (tx) => {
-      await tx.execute('insert into account values (0)')
-      begun.resolve()
-      await replaced.promise
-    })
-    await begun.promise
-    return { audit }
-  })
+it('keeps the lock for a transaction that its holder did not await, and fences it', async () => {
+  const { hf, locks, isHeld, balance, replace } = await open()
+  async function begin() {
+    const resumed = deferred<void>()
+    const { late } = await locks.withLock('account', () => ({
+      late: hf.transaction((tx) => resumed.promise.then(() => debit(tx))),
+    }))
+    expect(await isHeld('account')).toBe(true)
+    return { late, resume: resumed.resolve }
+  }
+  const first = await begin()
+  first.resume()
+  await first.late
+  expect(await isHeld('account')).toBe(false)
+  const second = await begin()
   await replace()
-  replaced.resolve()
-  await audit
+  second.resume()
+  await expect(second.late).rejects.toMatchObject(STALE)
+  expect(await balance()).toBe(98)
 })
 
 it('accepts any name', async () => {
