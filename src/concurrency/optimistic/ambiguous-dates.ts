@@ -7,7 +7,7 @@ import { types } from 'node:util'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Transaction } from '../../store/store.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { tableOid, typeRow, type VersionColumn } from './column.ts'
 
@@ -52,11 +52,17 @@ export function* checkDates(tx: Reader, at: Table, values: readonly [string, unk
   }
 }
 
-function* ambiguousColumns(tx: Reader, at: Table, values: readonly [string, unknown][]): Steps<string[]> {
-  const { library } = engineOf(tx.store)
-  if (tx.store.dialect.name !== 'postgres' || !library?.ambiguousDateTypes.length) return []
+/** Returns the names of the values that are ambiguous if their column has no time zone. */
+export function datesInDoubt(store: Store, values: readonly [string, unknown][]): string[] {
+  if (store.dialect.name !== 'postgres' || !engineOf(store).library?.ambiguousDateTypes.length) return []
   const names = values.filter(([, value]) => hasDate(value)).map(([name]) => name)
-  if (names.length === 0 || isUtcAllYear(tx.store.clock.now())) return []
+  return names.length === 0 || isUtcAllYear(store.clock.now()) ? [] : names
+}
+
+function* ambiguousColumns(tx: Reader, at: Table, values: readonly [string, unknown][]): Steps<string[]> {
+  const names = datesInDoubt(tx.store, values)
+  if (names.length === 0) return []
+  const { library } = engineOf(tx.store)
   // Follows domains to their base type, and arrays to the type of their elements.
   const columns = yield* query<{ name: string }>(
     tx,
@@ -68,7 +74,7 @@ function* ambiguousColumns(tx: Reader, at: Table, values: readonly [string, unkn
         union all
         select name, coalesce(nullif(typbasetype, 0), typelem) from chain, ${typeRow(sql`id`)}
       )
-      select name::text from chain where id = any(${`{${library.ambiguousDateTypes}}`}::text::regtype[])`,
+      select name::text from chain where id = any(${`{${library?.ambiguousDateTypes}}`}::text::regtype[])`,
   )
   return columns.map(({ name }) => name).filter((name) => names.includes(name))
 }

@@ -3,45 +3,52 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Rerun } from '../../store/rerun.ts'
 import { replanned } from '../../store/sql/planner.ts'
 import { Sql, type SqlValue } from '../../store/sql/sql.ts'
-import type { Row, Transaction } from '../../store/store.ts'
+import type { Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
-import { type Column, queryColumn, type VersionColumn } from './column.ts'
+import { queryColumn } from './column.ts'
 import { type Columns, canVerify, lookUpColumns, typesCondition } from './column-types.ts'
 import { columnValue, dependsOnType } from './column-values.ts'
 import { type RememberedTypes, type Shape, shapeOf } from './shape.ts'
-import { isCommonType, typedChange, typedKey } from './typed-values.ts'
+import {
+  fitsShortForms,
+  fullStatement,
+  parametersOf,
+  rememberedStatement,
+  selectIfSuits,
+  storedCheck,
+  type Update,
+  type Updated,
+} from './statements.ts'
+import { isCommonType } from './typed-values.ts'
 
-export interface Update {
-  readonly at: VersionColumn
-  readonly key: Readonly<Record<string, SqlValue>>
-  readonly changes: Row
-  readonly isOnCitus: boolean
-}
-
-/** The parts of an UPDATE that depend on the columns' types. */
+/** An UPDATE, with what it assumes about the columns' types. */
 export interface Binding {
   /** Undefined on SQLite, and if the update does not depend on them. */
   readonly columns: Columns | undefined
-  readonly key: Readonly<Record<string, SqlValue | Sql>>
-  readonly changes: Readonly<Record<string, SqlValue | Sql>>
-  /** The condition that the table still has the types of `columns`. Undefined if they cannot be verified. */
-  readonly hasTypes: Sql | undefined
-  /** Set if the types are remembered. */
+  /** Returns the condition that the table still has the types of `columns`, or undefined if they cannot be verified. */
+  hasTypes(): Sql | undefined
+  /** Call this if that condition is false. */
+  distrust?(): void
   readonly shape?: Shape
-  send<R extends object>(statement: Sql): Steps<R[]>
+  send(): Steps<Updated[]>
 }
 
 export function* bind(tx: Transaction, update: Update): Steps<Binding> {
   const { at, key, changes } = update
   if (tx.store.dialect.name === 'sqlite') return plainBinding(tx, update, undefined)
-  const needsTypes = at.kind === 'timestamp' || Object.values(changes).some(dependsOnType)
-  // Remembered types can save the lookup and the planning. If there is neither to save, they only cost time.
-  const isWorthwhile = needsTypes || tx.isPreparing === true
-  const shape = isWorthwhile && mayRemember(tx, update) ? shapeOf(tx.store, at, key, changes) : undefined
-  const isUnverifiable = shape?.trusted !== undefined && shape.trusted.hasTypes === undefined
-  if (shape === undefined || isUnverifiable)
+  const shape = tx.rerun?.hasTime && mayRemember(update) ? shapeOf(tx.store, at, key, changes) : undefined
+  const types = shape?.trusted
+  if (shape === undefined || (types !== undefined && types.hasTypes === undefined)) {
+    const needsTypes = at.kind === 'timestamp' || Object.values(changes).some(dependsOnType)
     return needsTypes ? yield* lookUpBinding(tx, update, shape) : plainBinding(tx, update, undefined)
-  return rememberedBinding(tx, update, shape) ?? (yield* lookUpBinding(tx, update, shape))
+  }
+  const parameters = types && parametersOf(update, types)
+  if (types === undefined || parameters === undefined) return yield* lookUpBinding(tx, update, shape)
+  const mayBeLean = tx.isPreparing !== true && fitsShortForms(update, types)
+  if (mayBeLean && !shape.suits.has('lean'))
+    shape.suits.set('lean', (yield* query(tx, selectIfSuits(tx.store, at, 'lean'))).length > 0)
+  const form = mayBeLean && shape.suits.get('lean') ? 'lean' : 'full'
+  return rememberedBinding(tx, update, { shape, types, form, parameters })
 }
 
 /** Looks the types up, and shows them to `shape`. */
@@ -54,9 +61,8 @@ export function* lookUpBinding(tx: Transaction, update: Update, shape: Shape | u
 }
 
 /** An UPDATE cannot verify the precision of a timestamp. An SQL expression or a null in the key changes its text. */
-function mayRemember({ rerun }: Transaction, { at, key, changes, isOnCitus }: Update): boolean {
+export function mayRemember({ at, key, changes, isOnCitus }: Update): boolean {
   return (
-    rerun?.hasTime === true &&
     at.kind === 'counter' &&
     !isOnCitus &&
     Object.values(key).every((value) => value !== null) &&
@@ -67,7 +73,8 @@ function mayRemember({ rerun }: Transaction, { at, key, changes, isOnCitus }: Up
 function toRemember(tx: Transaction, { at, key }: Update, columns: Columns): RememberedTypes {
   const all = [...columns.values()]
   const hasCommonKey = all.every(({ name, type }) => !Object.hasOwn(key, name) || isCommonType(type))
-  return { columns, hasTypes: hasCommonKey && canVerify(all) ? typesCondition(tx, at, all) : undefined }
+  const hasTypes = hasCommonKey && canVerify(all) ? typesCondition(tx, at, all) : undefined
+  return { columns, hasTypes, templates: new Map() }
 }
 
 /**
@@ -77,67 +84,73 @@ function toRemember(tx: Transaction, { at, key }: Update, columns: Columns): Rem
 function plainBinding(tx: Transaction, update: Update, columns: Columns | undefined): Binding {
   const { at, key, changes, isOnCitus } = update
   const changed = [...(columns?.values() ?? [])].filter(({ name }) => Object.hasOwn(changes, name))
-  return {
-    columns,
-    key,
-    changes: mapValues(changes, (name, value) => columnValue(columns, name, value)),
-    // Citus rejects `pg_typeof` in an UPDATE.
-    hasTypes: !isOnCitus && canVerify(changed) ? typesCondition(tx, at, changed) : undefined,
-    send: (statement) => queryColumn(tx, at, replanned(statement)),
-  }
+  const values = Object.entries(changes).map(([name, value]) => [name, columnValue(columns, name, value)])
+  // Citus rejects `pg_typeof` in an UPDATE.
+  const hasTypes = !isOnCitus && canVerify(changed) ? typesCondition(tx, at, changed) : undefined
+  const operands = { key, changes: Object.fromEntries(values), expected: update.expected }
+  const statement = replanned(fullStatement(tx.store, update, operands, columns, hasTypes))
+  return { columns, hasTypes: () => hasTypes, send: () => queryColumn(tx, at, statement) }
 }
 
-/** Returns undefined if the shape has no trusted types, or if a value might not fit them. */
-function rememberedBinding(tx: Transaction, update: Update, shape: Shape): Binding | undefined {
-  if (shape.trusted === undefined) return undefined
-  const { columns, hasTypes } = shape.trusted
-  const key = mapValues(update.key, (name, value) => typedKey(columns.get(name) as Column, value))
-  const changes = mapValues(update.changes, (name, value) => typedChange(columns.get(name) as Column, value))
-  if (!isComplete(key) || !isComplete(changes)) return undefined
+interface Remembered {
+  readonly shape: Shape
+  readonly types: RememberedTypes
+  readonly form: 'full' | 'lean'
+  readonly parameters: readonly SqlValue[]
+}
+
+function rememberedBinding(tx: Transaction, update: Update, remembered: Remembered): Binding {
+  const { shape, types, form, parameters } = remembered
+  const { columns } = types
+  const isLean = form === 'lean'
+  function distrust(): void {
+    shape.distrust()
+    if (isLean) shape.suits.set('lean', false)
+  }
   return {
     columns,
-    key,
-    changes,
-    hasTypes,
+    hasTypes: () => (isLean ? storedCheck(tx.store, update.at, columns) : types.hasTypes),
+    distrust,
     shape,
-    *send(statement) {
+    *send() {
+      const statement = rememberedStatement(tx.store, update, types, form, parameters)
+      const isPrepared = !update.isRepeat && shape.admitStatement(form)
       try {
-        return yield* query(tx, shape.admitStatement() ? statement : replanned(statement))
+        const rows = yield* query<Updated>(tx, isPrepared ? statement : replanned(statement))
+        return isLean ? rows.map(({ version }) => asUpdated(version, update.expected)) : rows
       } catch (error) {
-        if (!mayBeOutdated(error, columns)) throw error
-        shape.distrust()
+        // The stored check needs permissions for Holdfast's schema, and this transaction may have switched roles.
+        const names = isLean ? ['holdfast_can_update', tx.store.schema ?? []].flat() : []
+        if (!mayBeOutdated(error, [...schemasOf(columns), ...names])) throw error
+        distrust()
         throw (tx.rerun as Rerun).request(error)
       }
     },
   }
 }
 
+function asUpdated(version: string | null, expected: string): Updated {
+  const isGreater = version !== null && BigInt(version) > BigInt(expected)
+  return { version, matches: isGreater ? 'yes' : null, triggers: '' }
+}
+
 /**
  * True if the error says that the statement does not fit the table. The rerun looks the types up, and so reports the
  * error itself if it has another cause. Errors about a value, such as those of class 22, are never due to old types.
+ * `names` are the objects for which a plain UPDATE needs no permission.
  */
-function mayBeOutdated(error: unknown, columns: Columns): boolean {
+function mayBeOutdated(error: unknown, names: readonly string[]): boolean {
   if (!isHoldfastError(error, 'STATEMENT_FAILED')) return false
   const { sqlState = '' } = error.details
   const { message = '' } = Object(error.cause) as Partial<Error>
-  // The casts need only one permission that a plain UPDATE does not: to use the schema of their type.
-  if (sqlState === INSUFFICIENT_PRIVILEGE)
-    return schemasOf(columns).some((schema) => message.includes(schema))
+  if (sqlState === INSUFFICIENT_PRIVILEGE) return names.some((name) => message.includes(name))
   return sqlState.startsWith('42') || sqlState === MISSING_SCHEMA
 }
 
-/** A type's name only includes its schema if that is not in the search path. */
+/** A cast needs permission to use the schema of its type. A type's name only includes its schema if that is not in the search path. */
 function schemasOf(columns: Columns): string[] {
   return [...columns.values()].flatMap(({ type }) => /^"?(.+?)"?\./.exec(type)?.[1] ?? [])
 }
 
 const INSUFFICIENT_PRIVILEGE = '42501'
 const MISSING_SCHEMA = '3F000'
-
-function mapValues<T>(row: Row, map: (name: string, value: unknown) => T): Record<string, T> {
-  return Object.fromEntries(Object.entries(row).map(([name, value]) => [name, map(name, value)]))
-}
-
-function isComplete(row: Record<string, Sql | undefined>): row is Record<string, Sql> {
-  return !Object.values(row).includes(undefined)
-}

@@ -14,6 +14,7 @@ export function* lookUpColumns(tx: Transaction, at: VersionColumn, names: readon
       select
         attname::text as name,
         format_type(coalesce(nullif(typbasetype, 0), atttypid), null) as type,
+        atttypid::text as oid,
         typbasetype::text as base,
         greatest(atttypmod, typtypmod) as modifier,
         attnotnull::text as required,
@@ -24,11 +25,12 @@ export function* lookUpColumns(tx: Transaction, at: VersionColumn, names: readon
   )
   const columns = new Map<string, Column>()
   for (const row of rows.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const { name, required, named } = row
+    const { name, oid, required, named } = row
     const { type, modifier } = yield* baseType(tx, row)
     columns.set(name, {
       name,
       type,
+      oid,
       modifier: Number(modifier),
       isNullable: required === 'false',
       hasRowType: named === 'true',
@@ -45,6 +47,7 @@ interface TypeRow extends Pick<Column, 'type' | 'modifier'> {
 /** Booleans are text, because drivers and their type parsers disagree about other types. */
 interface ColumnRow extends TypeRow {
   readonly name: string
+  readonly oid: string
   readonly required: 'true' | 'false'
   readonly named: 'true' | 'false' | null
 }

@@ -44,7 +44,7 @@ export interface VersionSql {
  * @throws CONFIG_INVALID if that column is missing or is not a timestamp
  */
 export function versionSql(
-  tx: Transaction,
+  tx: Pick<Transaction, 'store'>,
   at: VersionColumn,
   expected: string,
   column: Column | undefined,
@@ -145,6 +145,8 @@ export interface Column {
   readonly name: string
   /** The type as `pg_typeof` prints it, such as `character` or `integer[]`. */
   readonly type: string
+  /** The oid of the declared type, which may be a domain. */
+  readonly oid: string
   /** The precision of a timestamp, or -1 for the default. */
   readonly modifier: number
   readonly isNullable: boolean
@@ -189,7 +191,7 @@ const TIMESTAMP_TYPES = new Map([
 ])
 
 function postgresTimestamp(
-  tx: Transaction,
+  tx: Pick<Transaction, 'store'>,
   at: VersionColumn,
   expected: string,
   column: Column | undefined,

@@ -12,8 +12,11 @@
  *
  * At first, one lookup is enough, and each change of the trusted types doubles that number. So a shape is trusted again soon after
  * a migration, but tenants whose types differ do not keep causing reruns.
+ *
+ * A shape also remembers which of the shorter forms in statements.ts suit its table. That is only a hint, because each
+ * of them verifies what it relies on. A form that has failed is not retried until the types change.
  */
-import type { Sql } from '../../store/sql/sql.ts'
+import type { Sql, SqlValue } from '../../store/sql/sql.ts'
 import type { Row, Store } from '../../store/store.ts'
 import type { VersionColumn } from './column.ts'
 import type { Columns } from './column-types.ts'
@@ -27,15 +30,21 @@ const SHAPES_MAX = 100
 const STATEMENTS_MAX = 2 * SHAPES_MAX
 const LOOKUPS_MAX = 1_024
 
+/** See statements.ts. */
+export type Form = 'full' | 'lean' | 'alone'
+export type Template = (parameters: readonly SqlValue[]) => Sql
+
 export interface RememberedTypes {
   readonly columns: Columns
   /** The condition that verifies them, or undefined if no update of this shape can use them. */
   readonly hasTypes: Sql | undefined
+  /** Building a statement would cost more than the rest of the call. */
+  readonly templates: Map<Form, Template>
 }
 
 interface Memory {
   readonly shapes: Map<string, Shape>
-  /** The shapes that may be prepared, each together with its types. */
+  /** The statements that may be prepared: a form, a shape and its types. */
   readonly statements: Set<string>
 }
 
@@ -50,6 +59,8 @@ export function shapeOf(store: Store, at: VersionColumn, key: Row, changes: Row)
 }
 
 export class Shape {
+  /** Has no entry for a form until the database has been asked. */
+  readonly suits = new Map<Form, boolean>()
   readonly #id: string
   readonly #memory: Memory
   #types: RememberedTypes | undefined
@@ -76,6 +87,7 @@ export class Shape {
     if (statement !== this.#statement) {
       this.distrust()
       this.#equalLookups = 0
+      this.suits.clear()
     }
     this.#types = types
     this.#statement = statement
@@ -90,9 +102,10 @@ export class Shape {
   }
 
   /** Returns whether the UPDATE for the remembered types may be prepared, and if so counts it towards the limit. */
-  admitStatement(): boolean {
+  admitStatement(form: Form): boolean {
     const { statements } = this.#memory
-    if (statements.size < STATEMENTS_MAX) statements.add(this.#statement)
-    return statements.has(this.#statement)
+    const statement = form + this.#statement
+    if (statements.size < STATEMENTS_MAX) statements.add(statement)
+    return statements.has(statement)
   }
 }

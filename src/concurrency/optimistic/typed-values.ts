@@ -3,24 +3,24 @@
  * or for another tenant, so its text must spell them out. Otherwise it could round a `float8` to a former `real`.
  *
  * PostgreSQL converts a parameter before the statement has verified the types. A value that only fits a column's new
- * type would fail there, so these functions return undefined if that can happen. The update then looks the types up.
+ * type would fail there, so `typedValue` returns undefined if that can happen. The update then looks the types up.
  */
 import { types } from 'node:util'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Column } from './column.ts'
 import { isJson, jsonText, needsJsonEncoding } from './column-values.ts'
 
-/** A key is converted at once, so that the planner can use it to choose an index and a partition. */
-export function typedKey(column: Column, value: unknown): Sql | undefined {
-  return isSurelyValid(column.type, value) ? sql`${value as SqlValue}::${castTo(column)}` : undefined
+/** Returns the parameter for `typedParameter`. */
+export function typedValue(column: Column, value: unknown): SqlValue | undefined {
+  if (isCommonType(column.type)) return isSurelyValid(column.type, value) ? (value as SqlValue) : undefined
+  return isJson(column.type) ? asJson(column, value) : asText(value)
 }
 
-export function typedChange(column: Column, value: unknown): Sql | undefined {
-  if (isCommonType(column.type)) return typedKey(column, value)
-  const text = isJson(column.type) ? asJson(column, value) : asText(value)
-  if (text === undefined) return undefined
+/** A key has a common type, which is converted at once, so that the planner can use it to choose an index and a partition. */
+export function typedParameter(column: Column, value: SqlValue): Sql {
+  if (isCommonType(column.type)) return sql`${value}::${castTo(column)}`
   // The planner cannot evaluate this CASE, so the text is only converted for a row that has passed the verification.
-  return sql`case when now() is not null then ${text}::text end::${castTo(column)}`
+  return sql`case when now() is not null then ${value}::text end::${castTo(column)}`
 }
 
 /** In a cast, `character` and `bit` would mean a length of one, and cut the value. */

@@ -14,12 +14,13 @@ import { checkedRow, type RowOf, type RowOptions, type RowSchema, rowSchema } fr
 import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import { equalTo } from '../../store/sql/where.ts'
-import type { Row, Transaction } from '../../store/store.ts'
+import type { Row, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
-import { query, type Steps, wait } from '../../store/transaction/steps.ts'
+import { query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
+import { tryAlone } from './alone.ts'
 import { checkDates, noteDriverDates, withStoredDates } from './ambiguous-dates.ts'
-import { type Binding, bind, lookUpBinding, type Update } from './binding.ts'
+import { type Binding, bind, lookUpBinding } from './binding.ts'
 import {
   invalidColumn,
   queryColumn,
@@ -30,6 +31,7 @@ import {
   versionSql,
   versionText,
 } from './column.ts'
+import { type Compared, compared, type Update, type Updated } from './statements.ts'
 
 /**
  * A row's version as text: the digits of a counter, or the database's text for a timestamp. It survives JSON, a form and a
@@ -72,9 +74,11 @@ export interface VersionOptions {
   readonly timeZone?: 'session' | 'utc' | undefined
 }
 
+const DEFAULTS = { column: 'version', kind: 'counter' } as const
+
 export const versionEntries = {
-  column: v.optional(storedName(1_000), 'version'),
-  kind: v.optional(oneOf('counter', 'timestamp'), 'counter'),
+  column: v.optional(storedName(1_000), DEFAULTS.column),
+  kind: v.optional(oneOf('counter', 'timestamp'), DEFAULTS.kind),
   timeZone: v.optional(oneOf('session', 'utc')),
 } satisfies EntriesOf<VersionOptions>
 
@@ -112,73 +116,71 @@ export function* updateRow(
   key: RowKey,
   expected: Version,
   changes: Changes,
-  options: VersionOptions = {},
+  options?: VersionOptions,
 ): Steps<Version> {
-  checkArguments('updateVersioned', isObject('changes', changes))
-  checkRow('updateVersioned', table, key)
-  const at = { table, ...resolveOptions('updateVersioned', Options, options) }
-  checkUpdate(at, key, expected, changes)
-  yield* checkDates(tx, at, [...Object.entries(key), ...Object.entries(changes)])
-
-  const update = { at, key, changes, isOnCitus: yield* hasCitus(tx) }
-  return yield* write(tx, update, expected, yield* bind(tx, update))
+  return yield* applyUpdate(tx, toUpdate(tx.store, table, key, expected, changes, options))
 }
 
-function* write(tx: Transaction, update: Update, expected: Version, binding: Binding): Steps<Version> {
-  const { at, key, changes } = update
-  const parts = versionSql(tx, at, expected, binding.columns?.get(at.column))
-  const sending = binding.send<Updated>(updateStatement(tx, update, binding, parts))
-  const version = yield* writeChecked(tx, sending, (rows) =>
-    storedVersion(tx, at, keyAfter(key, changes as Changes), parts, rows),
-  )
+/** Updates the row without the caller's transaction, in a single statement if that is safe. */
+export async function commitUpdate(store: Store, update: Update, mode: TransactionOptions): Promise<Version> {
+  const tried = await tryAlone(store, update, mode)
+  if (typeof tried === 'object') return tried.version
+  const steps = (tx: Transaction) => applyUpdate(tx, { ...update, isRepeat: tried === 'not-applied' })
+  return store.transaction(async (tx) => runSteps(steps(tx)), { ...mode, isolation: 'read-committed' })
+}
+
+/** @throws CONFIG_INVALID or PAYLOAD_INVALID if an argument of `updateVersioned` is invalid */
+export function toUpdate(
+  store: Store,
+  table: string,
+  key: RowKey,
+  expected: Version,
+  changes: Changes,
+  options: VersionOptions | undefined,
+): Update {
+  checkArguments('updateVersioned', isObject('changes', changes))
+  checkRow('updateVersioned', table, key)
+  const at = {
+    table,
+    ...(options === undefined ? DEFAULTS : resolveOptions('updateVersioned', Options, options)),
+  }
+  checkUpdate(at, key, expected, changes)
+  return { at, key, expected, changes, isOnCitus: store.schemaCheck.hasCitus, isRepeat: false }
+}
+
+function* applyUpdate(tx: Transaction, given: Update): Steps<Version> {
+  yield* checkDates(tx, given.at, [...Object.entries(given.key), ...Object.entries(given.changes)])
+  const update = given.isOnCitus === undefined ? { ...given, isOnCitus: yield* hasCitus(tx) } : given
+  return yield* write(tx, update, yield* bind(tx, update))
+}
+
+function* write(tx: Transaction, update: Update, binding: Binding): Steps<Version> {
+  const { at, key, expected } = update
+  const parts = () => versionSql(tx, at, expected, binding.columns?.get(at.column))
+  const version = yield* writeChecked(tx, binding.send(), (rows) => storedVersion(tx, update, parts, rows))
   if (version !== undefined) return version
 
-  const current = yield* compare(tx, at, key, parts.isExpected)
+  const current = yield* compare(tx, at, key, parts().isExpected)
   const actual = current && toVersion(at, current.version)
   if (!current?.matches) throw new HoldfastError('VERSION_CONFLICT', { table: at.table, expected, actual })
-  if (binding.hasTypes === undefined || (yield* compare(tx, at, key, binding.hasTypes))?.matches) {
+  const hasTypes = binding.hasTypes()
+  if (hasTypes === undefined || (yield* compare(tx, at, key, hasTypes))?.matches) {
     // The read has a newer snapshot than the UPDATE, so the row may have got this version in between. An UPDATE that a
     // trigger may have skipped is not repeated, because that trigger would run twice.
     if (!tx.store.dialect.singleWriter && (yield* query(tx, selectIfPlain(tx, at))).length > 0)
-      return yield* write(tx, update, expected, binding)
+      return yield* write(tx, update, binding)
     throw new HoldfastError('STATEMENT_FAILED', {
       hint:
         `the row of "${at.table}" has the expected version, but a trigger or row security skipped the update, ` +
         'or the row only got that version just after the update',
     })
   }
-  binding.shape?.distrust()
+  binding.distrust?.()
   // The UPDATE has locked the table against migrations, so the types of this lookup need no verification.
-  return yield* write(tx, update, expected, {
+  return yield* write(tx, update, {
     ...(yield* lookUpBinding(tx, update, binding.shape)),
-    hasTypes: undefined,
+    hasTypes: () => undefined,
   })
-}
-
-function updateStatement(
-  tx: Transaction,
-  { at, isOnCitus }: Update,
-  binding: Binding,
-  parts: VersionSql,
-): Sql {
-  const assignments = [...Object.entries(binding.changes), [at.column, parts.next] as const].map(
-    ([name, value]) => sql`${sql.ident(name)} = ${value}`,
-  )
-  // A concurrent update waits for the row, and then no longer finds the expected version.
-  const conditions = [equalTo(binding.key), parts.isExpected, binding.hasTypes].filter(
-    (one) => one !== undefined,
-  )
-  const update = sql`
-    update ${tableOf(at)}
-    set ${sql.join(assignments)}
-    where ${sql.join(conditions, ' and ')}`
-  const text = versionText(tx, at, binding.columns?.get(at.column))
-  const checks = sql`${compared(text, parts.isGreater)}, ${parts.triggers} as triggers`
-  // Citus allows only immutable functions in RETURNING, so the checks go outside the UPDATE. Elsewhere, that
-  // form would fail for a table with a rule.
-  return isOnCitus
-    ? sql`with updated as (${update} returning ${sql.ident(at.column)}) select ${checks} from updated`
-    : sql`${update} returning ${checks}`
 }
 
 /**
@@ -187,9 +189,8 @@ function updateStatement(
  */
 function* storedVersion(
   tx: Transaction,
-  at: VersionColumn,
-  key: RowKey,
-  { isGreater, isOvertaken }: VersionSql,
+  { at, key: oldKey, changes }: Update,
+  parts: () => VersionSql,
   rows: readonly Updated[],
 ): Steps<Version | undefined> {
   const updated = onlyRow(at, rows)
@@ -200,10 +201,14 @@ function* storedVersion(
       at,
       'an INSTEAD OF trigger replaces the update; update the base table of the view instead',
     )
-  const stored = updated.triggers.includes('after') ? yield* compare(tx, at, key, isGreater) : updated
+  const key = () => keyAfter(oldKey, changes as Changes)
+  const stored = updated.triggers.includes('after')
+    ? yield* compare(tx, at, key(), parts().isGreater)
+    : updated
   const version = stored && toVersion(at, stored.version)
   if (stored?.matches) return version
-  if (isOvertaken && (yield* compare(tx, at, key, isOvertaken))?.matches) {
+  const { isOvertaken } = parts()
+  if (isOvertaken && (yield* compare(tx, at, key(), isOvertaken))?.matches) {
     const cause = new Error(
       `a trigger of "${at.table}" set the version to now(), which is not later than the previous version`,
     )
@@ -221,20 +226,6 @@ function* hasCitus(tx: Transaction): Steps<boolean> {
 }
 
 const TEXT = 'holdfast_version_text'
-
-/** All columns are text, because drivers and their type parsers disagree about other types. */
-interface Compared {
-  readonly version: string | null
-  readonly matches: 'yes' | null
-}
-
-interface Updated extends Compared {
-  readonly triggers: string
-}
-
-function compared(version: Sql, condition: Sql): Sql {
-  return sql`${version} as version, case when ${condition} then 'yes' end as matches`
-}
 
 /** The statement is not prepared, because it would then keep the key's type after a migration has changed it. */
 function* compare(

@@ -39,8 +39,12 @@ const outcomeOf = (saving: Promise<string | null>) =>
   saving.catch((error) => ({ code: error.code, sqlState: error.details?.sqlState }))
 
 /** `targetsOf` selects the new types to try for an old one. */
-function compareWithFreshProcess(proxy: string | undefined, targetsOf: (from: string) => string[]): void {
-  const open = useDishes(proxy)
+function compareWithFreshProcess(
+  proxy: string | undefined,
+  targetsOf: (from: string) => string[],
+  options = {},
+): void {
+  const open = useDishes(proxy, options)
 
   it.each(Object.keys(TYPES))('after a migration from %s', async (from) => {
     for (const to of targetsOf(from)) {
@@ -83,6 +87,10 @@ function likelyTargets(from: string): string[] {
 
 describe('an update stores what a fresh process stores', () => {
   compareWithFreshProcess(undefined, likelyTargets)
+})
+
+describe('without preparing, an update stores the same', () => {
+  compareWithFreshProcess(undefined, (from) => likelyTargets(from).slice(-1), { prepare: false })
 })
 
 describeWith(await pgbouncerServer(), 'behind PgBouncer, an update stores the same', (proxy) => {

@@ -14,7 +14,7 @@ export type Tenant = 'one' | 'two'
  * Creates a database for the enclosing suite, and connects to it with one connection, through `proxy` if that is given.
  * Returns a function that creates a table with the same name for two tenants. Its column `a` can differ in type.
  */
-export function useDishes(proxy?: string) {
+export function useDishes(proxy?: string, options: { prepare?: boolean } = {}) {
   let database: Awaited<ReturnType<typeof freshDatabase>>
   let pool: pg.Pool
   let tables = 0
@@ -35,7 +35,7 @@ export function useDishes(proxy?: string) {
         set local search_path = ${tenant}, public;
         create table ${tenant}.${table} (id integer primary key, a ${its}, version integer default 1);
         insert into ${table} (id) values (1)`)
-    const connect = () => holdfast(pool, { log: silentLog })
+    const connect = () => holdfast(pool, { ...options, log: silentLog })
     const hf = connect()
     let reruns = 0
 

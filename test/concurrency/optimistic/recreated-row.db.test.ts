@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { root } from '#support/checkout'
 import { freshHoldfast } from '#support/fresh-holdfast'
 
-const guide = readFileSync(join(root, 'docs/how-to/row-locks.md'), 'utf8')
+const guide = readFileSync(join(root, 'docs/locks-and-ids/row-locks.md'), 'utf8')
 
 it.each([
   ['postgres', 'PostgreSQL'],
