@@ -3,7 +3,7 @@ import type { SchemaInput } from '../../core/validation/standard-schema.ts'
 import type { HasStore } from '../../store/orm/call-in.ts'
 import type { AnyTransaction } from '../../store/store.ts'
 import type { WorkState } from '../rows/states.ts'
-import type { SignalSchemas } from './definition.ts'
+import type { SignalSchemas } from './message-options.ts'
 
 interface HasProgress<Progress> {
   /**

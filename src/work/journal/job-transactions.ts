@@ -38,8 +38,7 @@ export async function writeJobTransaction(tx: Transaction, author: CallAuthor, r
         ${row.settledAtMs}, ${FIXED_VALUES}
       from ${from}
       where true
-      on conflict do nothing
-      returning 1 as one`
+      on conflict do nothing`
   await writeIfHeld(tx, selectJob(store, author, row), insert)
 }
 

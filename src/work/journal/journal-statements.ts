@@ -41,6 +41,8 @@ export interface BatchResult {
   readonly ahead: ReadonlySet<number>
   /** The rows that the batch's `claim` has returned. */
   readonly claimed: readonly object[]
+  /** The `result` of the batch's `handOver`. */
+  readonly successors: string | null
   /** The value of `dialect.serverRun`. A batch that only completes items does not read it. */
   readonly serverRun: number | undefined
 }
@@ -56,10 +58,22 @@ export interface CarriedClaim {
   readonly columns: Sql
 }
 
+/** The parts with which a batch of completions passes on the turns of ordered jobs. See claim/successors.ts. */
+export interface HandOver {
+  /** The common table expressions that come before and after `completed`. */
+  readonly before: Sql
+  readonly after: Sql
+  /** An assignment for each completed row `s`. */
+  readonly assignment: Sql
+  /** A text that describes the successors that were claimed, or null. */
+  readonly result: Sql
+}
+
 export interface BatchMode {
   readonly urgent: boolean
   readonly lockTimeoutMs: number
   readonly claim?: CarriedClaim | undefined
+  readonly handOver?: HandOver | undefined
 }
 
 export const SHARED_BATCH: BatchMode = { urgent: true, lockTimeoutMs: 100 }
@@ -177,9 +191,13 @@ function hasCalls(batch: readonly WorkWrites[], matches: CallFilter): boolean {
  * a crash job 1 would run again, out of order.
  */
 function completionStatement(store: Store, batch: readonly WorkWrites[], mode: BatchMode): Sql {
-  const form = mode.claim === undefined ? formOf(batch) : 'arrays'
-  const writes = sql`${lockLease(store, batch, mode)}, ${complete(store, batch, form)}`
-  const results = sql`(select epoch from held) as lease_epoch, ${listOf('missed', true)}`
+  const { handOver } = mode
+  const form = (mode.claim ?? handOver) === undefined ? formOf(batch) : 'arrays'
+  const completed = complete(store, batch, form, handOver ? sql`, ${handOver.assignment}` : NOTHING)
+  const parts = handOver ? sql`${handOver.before}, ${completed}, ${handOver.after}` : completed
+  const writes = sql`${lockLease(store, batch, mode)}, ${parts}`
+  const successors = handOver ? sql`, ${handOver.result} as successors` : NOTHING
+  const results = sql`(select epoch from held) as lease_epoch, ${listOf('missed', true)}${successors}`
   if (mode.claim === undefined) return sql`with ${writes} select ${results}`
   // The left join keeps the row with the batch's results, even if nothing is claimed.
   return sql`
@@ -222,7 +240,7 @@ export function isOnlyCompletion({ start, calls, change, preconditions, isDecisi
  *   once for every item.
  * - `missed` lists those that were not updated, unless an earlier copy of this batch has completed them.
  */
-function complete(store: Store, completions: readonly WorkWrites[], form: Form): Sql {
+function complete(store: Store, completions: readonly WorkWrites[], form: Form, further: Sql): Sql {
   const item = store.table('work')
   const rows = guarded(
     store,
@@ -264,7 +282,7 @@ function complete(store: Store, completions: readonly WorkWrites[], form: Form):
         crashes = 0,
         interruptions = 0,
         mismatched_at_ms = null,
-        mismatched_by = null
+        mismatched_by = null${further}
       where s.id = any(array(select id from completions))
         and (select g.position is null or ${hasEarlierWrite} from completions as g where ${IS_SAME_CLAIM.g} limit 1)
         and s.held_epoch is not null
@@ -370,20 +388,21 @@ function guarded(
 type StoredEpoch = string | number | bigint
 
 /** A batch returns one row, or one for each item that it has claimed. */
-interface ResultRow extends Partial<Record<'started' | 'ahead' | 'missed', string | null>> {
+interface ResultRow extends Partial<Record<'started' | 'ahead' | 'missed' | 'successors', string | null>> {
   readonly lease_epoch: StoredEpoch | null
   readonly server_run?: unknown
   readonly id?: string | null
 }
 
 function toResult(batch: readonly WorkWrites[], rows: readonly ResultRow[]): BatchResult {
-  const { lease_epoch, server_run = null, started, ahead, missed } = rows[0] as ResultRow
+  const { lease_epoch, server_run = null, started, ahead, missed, successors = null } = rows[0] as ResultRow
   const parse = (list?: string | null): number[] => list?.split(',').map(Number) ?? []
   return {
     holds: holdsUnder(batch, lease_epoch),
     started: new Set(parse(started)),
     ahead: new Set([...parse(ahead), ...parse(missed)]),
     claimed: rows.filter(({ id }) => typeof id === 'string'),
+    successors,
     serverRun: server_run === null ? undefined : Number(server_run),
   }
 }
@@ -438,5 +457,5 @@ export async function writeBatch(
     await tx.execute(upsertCallsFrom(store, sql`${callRows(store, existing, 'arrays', isAny)} where 1 = 1`))
   const changes = existing.filter(({ change }) => change !== undefined)
   if (changes.length > 0) await tx.execute(upsertChanges(store, changes, 'arrays', NOTHING))
-  return { holds, started, ahead, claimed: [], serverRun: undefined }
+  return { holds, started, ahead, claimed: [], successors: null, serverRun: undefined }
 }

@@ -15,7 +15,7 @@
  * - The retries that wait for a locked row share one connection and get no priority in the pool, so that they
  *   cannot delay a lease's renewal. Their items give up their slots while they wait.
  * - The statement of a batch can include the runner's next claim, but only in its first attempt. If the claim
- *   were resent after a lost reply, it would claim a second set of items.
+ *   were resent after a lost reply, it would claim a second set of items. The same holds for a hand-over.
  */
 
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
@@ -35,6 +35,7 @@ import {
   type BatchResult,
   type CarriedClaim,
   commitBatch,
+  type HandOver,
   isOnlyCompletion,
   SHARED_BATCH,
   type WorkWrites,
@@ -71,7 +72,7 @@ export class PendingWrites {
   }
 }
 
-type Author = Pick<WorkWrites, 'guard' | 'id' | 'name' | 'incarnation' | 'claimedAtMs'>
+export type Author = Pick<WorkWrites, 'guard' | 'id' | 'name' | 'incarnation' | 'claimedAtMs'>
 
 /** Keeps the writes of one item in order. */
 export class JournalWriter {
@@ -198,6 +199,13 @@ interface JournalOptions {
    * items then wait, so that they can share a statement with that next claim.
    */
   claimInFlight?(): Promise<unknown> | undefined
+  /** PostgreSQL: is called for each batch that only completes items. */
+  planHandOver?(batch: readonly Author[]): PlannedHandOver | undefined
+}
+
+export interface PlannedHandOver extends HandOver {
+  /** Is called once, with the `result`, or with undefined if the statement has failed or got no reply. */
+  ended(result: string | null | undefined): void
 }
 
 interface Carried {
@@ -291,9 +299,7 @@ export class Journal {
     // A batch with additional statements needs a transaction. The claim is not included in that case, because
     // it would hold the advisory locks on its kinds' limits for several round trips. Nor is it included in a
     // batch that does more than complete items, because each combination would be another prepared statement.
-    const canCarry =
-      batch.length > 0 &&
-      batch.every((sent) => sent.writes.statements.length === 0 && isOnlyCompletion(writesOf(sent)))
+    const canCarry = batch.length > 0 && batch.every(onlyCompletes)
     this.#send(batch, canCarry ? { claim, rows } : undefined)
     if (!canCarry) rows.resolve(undefined)
     return rows.promise
@@ -428,7 +434,8 @@ export class Journal {
     const { clock } = this.#store
     let batch = given
     let failing: Activity | undefined
-    let mode: BatchMode = { ...SHARED_BATCH, claim: carried?.claim }
+    let handOver = this.#planHandOver(batch, alone)
+    let mode: BatchMode = { ...SHARED_BATCH, claim: carried?.claim, handOver }
     for (let failures = alone?.failures ?? 0, attempt = 1; ; attempt++) {
       batch = this.#endStaleWrites(batch, failures)
       if (batch.length === 0) break
@@ -440,9 +447,12 @@ export class Journal {
         await failpoint('work.journal.after')
         for (const sent of batch) this.#settle(sent, result, failures)
         carried?.rows.resolve(result.claimed)
+        handOver?.ended(result.successors)
         failing?.succeeded()
         return
       } catch (error) {
+        handOver?.ended(undefined)
+        handOver = undefined
         for (const { writes } of batch) writes.newCalls.clear() // their rows may exist
         const isLocked = isHoldfastError(error, 'LOCK_TIMEOUT')
         if (alone === undefined && (isLocked || isDefiniteFailure(error))) {
@@ -461,7 +471,13 @@ export class Journal {
         await clock.sleep(backoffMs(attempt, RETRY, clock))
       }
     }
+    handOver?.ended(null) // the lease has expired, so nothing was sent
     failing?.ended()
+  }
+
+  #planHandOver(batch: readonly Sent[], alone: object | undefined): PlannedHandOver | undefined {
+    if (alone || !this.#store.dialect.writableCte || !batch.every(onlyCompletes)) return undefined
+    return this.#options.planHandOver?.(batch.map(({ writer }) => writer.author))
   }
 
   #trackerFor(attempt: number, isLocked: boolean): Activity | undefined {
@@ -521,6 +537,10 @@ export class Journal {
       { isolation: 'read-committed', urgent: mode.urgent, isPipelined: true },
     )
   }
+}
+
+function onlyCompletes(sent: Sent): boolean {
+  return sent.writes.calls.size + sent.writes.statements.length === 0 && isOnlyCompletion(writesOf(sent))
 }
 
 function writesOf({ writer: { author }, writes, preconditions }: Sent): WorkWrites {

@@ -40,9 +40,7 @@ export async function writeCall(tx: Transaction, author: CallAuthor, row: CallRo
   // The stage must advance. Otherwise a duplicate attempt with a higher `deliveryOrder` would pass the
   // upsert's own check, and commit a second time.
   const insert = (source: Sql): Sql =>
-    sql`
-      ${upsertCallsFrom(store, sql`${rows} cross join ${source} where 1 = 1`)} and current.stage < excluded.stage
-      returning position`
+    sql`${upsertCallsFrom(store, sql`${rows} cross join ${source} where 1 = 1`)} and current.stage < excluded.stage`
   const ahead = selectAhead(
     store,
     [author],
@@ -56,7 +54,7 @@ export async function writeCall(tx: Transaction, author: CallAuthor, row: CallRo
 
 /**
  * Inserts a call's row if `held` selects a row, and keeps the transaction from committing otherwise, or if the insert
- * returns nothing because another attempt was first. `insertFrom` must select from its argument, which has one row
+ * writes nothing because another attempt was first. `insertFrom` must select from its argument, which has one row
  * or none.
  */
 export async function writeIfHeld(
@@ -67,14 +65,13 @@ export async function writeIfHeld(
   const { store } = tx
   if (!store.dialect.writableCte) {
     if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
-    if ((await tx.query(insertFrom(sql`(select 1)`))).length === 0)
-      throw new CallRefused(REFUSED_CALL.conflict)
+    if ((await tx.execute(insertFrom(sql`(select 1)`))) === 0) throw new CallRefused(REFUSED_CALL.conflict)
     return
   }
   // `work_assert` raises an error if either count is 0, which stops the COMMIT.
   const write = sql`
     with held as (${held}),
-    written as (${insertFrom(sql`held`)})
+    written as (${insertFrom(sql`held`)} returning 1)
     select
       ${store.table('work_assert')}(
         (select count(*) from held),

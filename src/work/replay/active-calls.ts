@@ -27,6 +27,12 @@ interface ActivityEvents {
 export class ActiveCalls {
   readonly #events: ActivityEvents
   readonly #waits = new Set<WaitingCall>()
+  /**
+   * The waits that only one signal can end, by its name, and all the others. A saga can await thousands of children,
+   * and the end of one must not cost a look at the rest.
+   */
+  readonly #bySignal = new Map<string, WaitingCall>()
+  readonly #others = new Set<WaitingCall>()
   #busy = 0
   #idle = false
   #isCheckScheduled = false
@@ -54,9 +60,18 @@ export class ActiveCalls {
     return [...this.#waits].flatMap(({ what }) => what ?? [])
   }
 
+  get firstWait(): Wait | undefined {
+    return this.#waits.values().find(({ what }) => what !== undefined)?.what
+  }
+
+  /** True if a call waits for the end of a child. */
+  get awaitsChild(): boolean {
+    return this.#bySignal.size > 0
+  }
+
   /** The earliest time at which a wait expires. Undefined if no wait has a timeout. */
   get dueMs(): number | undefined {
-    const dues = [...this.#waits].flatMap((wait) => wait.untilMs ?? [])
+    const dues = [...this.#others].flatMap((wait) => wait.untilMs ?? [])
     return dues.length > 0 ? Math.min(...dues) : undefined
   }
 
@@ -95,21 +110,21 @@ export class ActiveCalls {
   }
 
   /**
-   * Waits until `untilMs` or until `wake` is called while `isReady` returns true. The call does not count as
-   * active during the wait.
+   * Waits until `untilMs` or until `wake` is called. A wait for `childSignal` has no timeout, and ends only if `wake` names
+   * that signal. The call does not count as active during the wait.
    * @throws the signal's reason if the signal aborts
    */
   async wait(
     untilMs: number | undefined,
     what: Wait | undefined,
     signal: AbortSignal,
-    isReady = () => true,
+    childSignal?: string,
   ): Promise<void> {
     signal.throwIfAborted()
     const wait: WaitingCall = { untilMs, what, timer: undefined, resume: () => {} }
     let unlink!: () => void
     const woken = new Promise<void>((resolve, reject) => {
-      wait.resume = () => isReady() && resolve()
+      wait.resume = resolve
       unlink = whenAborted(signal, () => reject(signal.reason))
       if (untilMs !== undefined) {
         const leftMs = Math.max(0, untilMs - this.#events.nowMs())
@@ -117,23 +132,28 @@ export class ActiveCalls {
       }
     })
     this.#waits.add(wait)
+    if (childSignal === undefined) this.#others.add(wait)
+    else this.#bySignal.set(childSignal, wait)
     this.leave()
     try {
       await woken
     } finally {
       clearTimeout(wait.timer)
       this.#waits.delete(wait)
+      if (childSignal === undefined) this.#others.delete(wait)
+      else this.#bySignal.delete(childSignal)
       unlink()
       this.enter()
     }
   }
 
   /** Ends the waits, so that each waiting call checks its condition again. */
-  wake(): void {
+  wake(signals: readonly string[]): void {
     if (!this.isWaiting) return
     // Even if no call is ready, the item must decide anew whether it can be parked.
     this.enter()
-    for (const { resume } of [...this.#waits]) resume()
+    for (const { resume } of [...this.#others]) resume()
+    for (const name of signals) this.#bySignal.get(name)?.resume()
     this.leave()
   }
 

@@ -24,7 +24,7 @@ export function noteNotRun(run: WorkRun, path: string, name: string): void {
   const position = `${PATH}${step}`
   const { skippedCleanup } = run.sagaCalls
   if (skippedCleanup.length < NAMED_MAX && mayBeCleanup(run)) skippedCleanup.push({ step, path })
-  if (run.env.dry || run.calls.get(position) !== undefined || namesIn(run).length >= NAMED_MAX) return
+  if (run.calls.get(position) !== undefined || namesIn(run).length >= NAMED_MAX) return
   run.env.log.warn(
     `a call did not run, because its saga or branch had been aborted or had finished; ${NOT_RUN_ADVICE}`,
     {

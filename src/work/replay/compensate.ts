@@ -2,12 +2,12 @@
  * Compensation: runs the `compensate` functions of an item's calls, starting with the newest call.
  *
  * An item compensates in three situations:
- * - Its code throws, or it is cancelled, before the pivot. execute.ts then calls `compensateRun`.
+ * - Its code throws, or it is cancelled, before the pivot. effects/end-item.ts then calls `compensateRun`.
  * - A branch of `s.race` loses to a competing branch. saga/branches.ts calls `compensateFirst` for the calls
  *   of that branch.
  * - A step, message or child saga fails, but may have taken effect. The call's implementation in saga/
- *   compensates it, even if the saga's code catches the error. Before a saga completes, execute.ts
- *   compensates any such calls that remain.
+ *   compensates it, even if the saga's code catches the error. Before a saga completes,
+ *   effects/end-item.ts compensates any such calls that remain.
  *
  * If the code throws after the pivot, the saga does not compensate. It becomes stuck and waits for an
  * operator, who can retry it or force its compensation.
@@ -125,7 +125,6 @@ export async function compensateCalls(
   rows: readonly CallRow[],
   { includeSucceeded }: { readonly includeSucceeded: boolean },
 ): Promise<boolean> {
-  if (run.env.dry) return true
   const owed = rows
     .filter((row) => needsCompensation(run, row, includeSucceeded))
     .sort((a, b) => b.beginOrder - a.beginOrder)
@@ -244,7 +243,7 @@ async function compensateAgain(
  * cancelled. Returns false if the item has left memory.
  */
 export async function confirmAll(run: WorkRun): Promise<boolean> {
-  if (run.env.dry || run.cancellation.cause !== undefined) return true
+  if (run.cancellation.cause !== undefined) return true
   const open = [...run.calls].filter(({ kind, stage }) => kind === 'tcc' && stage === STAGE.settled)
   const tried = open.filter(({ outcome }) => outcome === 'done').sort((a, b) => a.beginOrder - b.beginOrder)
   if (tried.length === 0) return true

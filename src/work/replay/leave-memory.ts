@@ -18,8 +18,9 @@ import {
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
 import { markUnknown } from '../rows/call-statements.ts'
-import { JOB_CALL, type WorkChange, type WorkEnd, type WorkRow } from '../rows/rows.ts'
-import { announceEnd, type Signal } from '../rows/signals.ts'
+import { failedChildrenOf, reportFailedChildren } from '../rows/failed-children.ts'
+import { type CallRow, JOB_CALL, type WorkChange, type WorkEnd, type WorkRow } from '../rows/rows.ts'
+import { announceEnd, outracedSignals, type Signal } from '../rows/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
 
@@ -123,15 +124,24 @@ export function logFailed(
 }
 
 /**
- * Warns that a saga has ended without receiving this signal. The sender does not know that, because its call
+ * Warns that a saga has ended without receiving these signals. The sender does not know that, because its call
  * of `signal` has returned true.
  */
-export function logUnread(log: Log, name: string, { workId, name: signal, id }: Signal): void {
-  log.warn('a saga has finished without receiving a signal', { saga: workId, name, signal, signalId: id })
+export function logUnread(
+  log: Log,
+  name: string,
+  unread: readonly Signal[],
+  calls: Iterable<Pick<CallRow, 'kind' | 'step' | 'result'>>,
+): void {
+  if (unread.length === 0) return
+  const outraced = outracedSignals([...calls])
+  for (const { workId, name: signal, id } of unread)
+    if (!outraced.has(signal))
+      log.warn('a saga has finished without receiving a signal', { saga: workId, name, signal, signalId: id })
 }
 
 function writeChange(
-  { row, env }: LeavingRun,
+  { row, env, calls }: LeavingRun,
   writes: PendingWrites,
   change: WorkChange,
   ended: WorkEnd | undefined,
@@ -139,6 +149,11 @@ function writeChange(
   writes.change = change
   if (ended !== undefined && row.parentId !== null)
     writes.statements.push((tx) => announceEnd(tx, row, ended))
+  // A child that an operator has retried may have outlived its parent.
+  const isRetriedChild = ended?.state === 'failed' && row.parentId !== null && row.retryId !== null
+  const ofParent = ended?.state === 'completed' && !row.isJob ? failedChildrenOf(row, calls) : []
+  const failed = isRetriedChild ? [row.id] : ofParent
+  if (failed.length > 0) writes.statements.push((tx) => reportFailedChildren(tx, failed))
   const atEnd = ended !== undefined && ended.state !== 'stuck' && env.definition.hooks?.atEnd(row, ended)
   if (atEnd) writes.statements.push(atEnd)
   return writes.durable

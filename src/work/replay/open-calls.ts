@@ -29,7 +29,7 @@ export async function refuseOpenCalls(run: WorkRun): Promise<void> {
   const { promises } = run.sagaCalls
   const openCalls = (): string[] =>
     [...promises.open, ...promises.ignoredLosers].filter((step) => !isGivenUp(run, step))
-  if (openCalls().length === 0 || run.env.dry) return
+  if (openCalls().length === 0) return
   // Wait briefly, because an open call may be about to finish without an attempt: it may be invalid, or the
   // replay may be about to deliver its recorded outcome.
   await run.activity.quiet()

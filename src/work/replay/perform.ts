@@ -34,13 +34,13 @@ import {
   laterContext,
   runningStep,
 } from '../attempts/single-attempt.ts'
-import type { CompensationContext } from '../definition/definition.ts'
+import type { CompensationContext } from '../definition/step-options.ts'
 import { encodeJobResult } from '../rows/job-result.ts'
 import { type CallKind, type CallRow, PLAIN_KINDS, STAGE } from '../rows/rows.ts'
 import { encodeStepResult, hashValue, UnstorableResult } from '../rows/value.ts'
 import { never } from './active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from './branch-position.ts'
-import { compensateCalls, owesCompensation } from './compensate.ts'
+import { owesCompensation } from './compensate.ts'
 import { CAUGHT_UP, REPLAYED } from './event-queue.ts'
 import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
@@ -180,7 +180,7 @@ export async function compensateFirst(
   // cancellation that aborts the branch.
   if (call.row !== undefined && !isDelivered(call) && owesCompensation(run, rows, options))
     await run.replay.turn({ atMs: CAUGHT_UP, signal })
-  if (!signal.aborted && !(await compensateCalls(run, rows, options))) await never()
+  if (!signal.aborted && !(await run.effects.compensate(run, rows, options))) await never()
 }
 
 /** Records the call before it can have an effect. */
@@ -240,7 +240,6 @@ async function attemptUntilSettled(
   const { run } = branch
   const { position } = row
   await mayAttempt(branch, call)
-  if (run.env.dry) return never()
   // A pivot is the step after which a saga cannot compensate, so a cancellation must not abort its attempts.
   // If the signal is already aborted here, an operator has forced the saga to compensate, and the pivot is
   // treated as an ordinary step.
@@ -253,8 +252,13 @@ async function attemptUntilSettled(
     timeoutMs: spec.timeoutMs,
     signal: isPivot ? run.attempts.unloadSignal : branch.signal,
   }
-  const attempted = await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
-    attemptAndEncode(branch, spec, context, row, supervisor),
+  const attempted = await run.effects.obtain(
+    attemptWithRetries,
+    run,
+    row,
+    phase,
+    bounds,
+    (context, supervisor) => attemptAndEncode(branch, spec, context, row, supervisor),
   )
   const current = run.calls.get(position) ?? row
   if (attempted.kind === 'done') {

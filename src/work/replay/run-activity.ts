@@ -6,7 +6,8 @@
  * States:
  * - active: at least one call is working. The run has a slot.
  * - idle: all calls are waiting. A timer or an event makes the run active again. If that does not happen
- *   within `parkDelayMs`, the item is parked. It is also parked if its next attempt finds no free slot.
+ *   within `parkDelayMs`, the item is parked. A large parent waits longer, see `#parkDelayMs`.
+ *   It is also parked if its next attempt finds no free slot.
  * - yielding: the runner is stopping, or the kind is paused. Active calls finish, no new call begins, and
  *   then the item is parked.
  */
@@ -18,12 +19,21 @@ import type { RunEnvironment } from './run-environment.ts'
 interface Run {
   readonly env: RunEnvironment
   readonly over: boolean
+  readonly row: { readonly startedAtMs: number }
+  readonly calls: { readonly size: number }
   readonly attempts: { readonly awaitsLateOutcome: boolean }
   park(dueAtMs: number | undefined): Promise<void>
 }
 
 /** How often an item that cannot be parked looks for a free slot. */
 const SLOT_POLL_MS = 50
+
+/** A parent is *large* from this many calls on. Its replay then costs more than the run of a child. */
+const LARGE_PARENT_CALLS = 100
+const STAY_MS = { perCall: 10, max: 2 ** 31 - 1 }
+/** Limits the memory of the idle large parents that one process keeps. */
+const STAYING_CALLS_MAX = 50_000
+let stayingCalls = 0
 
 export class RunActivity {
   readonly #run: Run
@@ -34,6 +44,8 @@ export class RunActivity {
   #lacksSlot = false
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
+  /** This run's share of `stayingCalls`. */
+  #stayingCalls = 0
   #wakeCount = 0
 
   constructor(run: Run) {
@@ -92,19 +104,19 @@ export class RunActivity {
   }
 
   /**
-   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait. If `isReady`
-   * is given, an event ends the wait only if that function returns true.
+   * Waits until `untilMs` or until an event arrives. The item may be parked during the wait. If `childSignal`
+   * is given, only the event with that name ends the wait.
    * @throws the signal's reason if the signal aborts
    */
   async wait(
     untilMs: number | undefined,
     what: Wait | undefined,
     signal: AbortSignal,
-    isReady?: () => boolean,
+    childSignal?: string,
   ): Promise<void> {
     if (this.#run.over) return never()
     try {
-      await this.#calls.wait(untilMs, what, signal, isReady)
+      await this.#calls.wait(untilMs, what, signal, childSignal)
     } catch (error) {
       if (this.#run.over) return never()
       throw error
@@ -127,10 +139,10 @@ export class RunActivity {
     return this.#calls.quiet()
   }
 
-  /** Wakes all waiting calls, so that they check their conditions again. */
-  wake(): void {
+  /** Wakes the waiting calls, so that they check their conditions again. `signals` are the names of new events. */
+  wake(signals: readonly string[] = []): void {
     this.#wakeCount += 1
-    this.#calls.wake()
+    this.#calls.wake(signals)
   }
 
   // --- the slot --------------------------------------------------------------------------------------------
@@ -201,9 +213,12 @@ export class RunActivity {
   /** Clears the timer that would park an idle item. */
   cancelParking(): void {
     clearTimeout(this.#parkTimer)
+    stayingCalls -= this.#stayingCalls
+    this.#stayingCalls = 0
   }
 
   stop(): void {
+    this.cancelParking()
     this.#calls.stop()
   }
 
@@ -232,9 +247,26 @@ export class RunActivity {
     if (dueMs !== undefined && dueMs - run.env.nowMs() <= parkDelayMs) return
     // An item that waits for a retry is parked at once. Keeping it in memory would gain nothing, because no
     // event shortens the delay. And an operator can retry or skip the call only while the item is parked.
-    const delayMs = calls.waits[0]?.for === 'retry' ? 0 : parkDelayMs
+    const delayMs = calls.firstWait?.for === 'retry' ? 0 : this.#parkDelayMs()
     this.#parkTimer = setTimeout(() => {
       if (calls.idle && !run.over) void run.park(dueMs)
     }, delayMs)
+  }
+
+  /**
+   * Each child that ends would replay a parked parent, so a large parent stays in memory for as long as it has existed.
+   * Its age then doubles between two replays, however slowly its children finish.
+   */
+  #parkDelayMs(): number {
+    const { env, row, calls } = this.#run
+    const { size } = calls
+    const stays = env.parkDelayMs > 0 && size >= LARGE_PARENT_CALLS && this.#calls.awaitsChild
+    if (!stays || stayingCalls + size > STAYING_CALLS_MAX) return env.parkDelayMs
+    this.#stayingCalls = size
+    stayingCalls += size
+    return Math.min(
+      STAY_MS.max,
+      Math.max(env.parkDelayMs, size * STAY_MS.perCall, env.nowMs() - row.startedAtMs),
+    )
   }
 }

@@ -1,9 +1,7 @@
-import type { LogFields } from '../../core/diagnostics/log.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { AheadOfStore, type JournalWriter } from '../journal/journal.ts'
 import type { CallRow, WorkRow } from '../rows/rows.ts'
 import { CANCEL, readUnreadOf, type Signal } from '../rows/signals.ts'
-import type { Wait } from '../rows/states.ts'
 import { never } from './active-calls.ts'
 import type { Cancellation, Subject } from './cancellation.ts'
 import { CAUGHT_UP, REPLAYED, type TimelineEvent } from './event-queue.ts'
@@ -12,7 +10,7 @@ import type { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { Reversal } from './reversal.ts'
 import type { RunActivity } from './run-activity.ts'
-import type { RunAttempts } from './run-attempts.ts'
+import type { RunEffects } from './run-effects.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import { Timeline } from './timeline.ts'
 
@@ -21,18 +19,15 @@ interface Run {
   readonly id: string
   readonly row: WorkRow
   readonly env: RunEnvironment
+  readonly effects: RunEffects<Run>
   readonly over: boolean
   readonly subject: Subject
-  readonly logFields: LogFields
   readonly calls: RecordedCalls
   readonly writer: JournalWriter
   readonly activity: RunActivity
-  readonly attempts: RunAttempts
   readonly cancellation: Cancellation
   receive(signals: readonly Signal[]): void
   lose(reason: unknown): void
-  stuck(error: unknown, at: undefined): void
-  awaitOtherCode(wait: Wait, deadlineAtMs: null): void
 }
 
 /**
@@ -51,6 +46,7 @@ export class RunReplay {
   #timeline: Timeline | undefined
   /** The mailbox has all signals that were committed before this time. */
   #signalsReadAtMs = 0
+  #hasHeldBackCall = false
   #changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
   constructor(run: Run, loaded: readonly CallRow[]) {
@@ -73,7 +69,6 @@ export class RunReplay {
         this.mailbox.waiters > 0 && atMs > this.#signalsReadAtMs ? this.#readSignals(atMs) : undefined,
       onBlocked: (blocked) => this.replayBlocked(blocked),
     })
-    if (run.env.dry) this.#timeline.freeze()
     if (run.over) this.#timeline.stop()
     return this.#timeline
   }
@@ -98,13 +93,20 @@ export class RunReplay {
     if (after === CAUGHT_UP || this.timeline.awaited !== undefined) await this.turn({ atMs: after, signal })
     if (run.over) await never()
     if (signal.aborted) return
-    if (run.env.dry) await never()
-    if (run.activity.mayBeginCall) return
-    // The item is about to be parked, so this call waits for the next run. Release no further events, because
-    // they could overtake the outcome of this call.
+    return run.effects.admitCall(run)
+  }
+
+  /** Leaves a call to the item's next run, because the item is about to be parked. */
+  holdBackCall(): Promise<never> {
+    this.#hasHeldBackCall = true
+    // Release no further events, because they could overtake the outcome of this call.
     this.timeline.freeze()
-    run.activity.leave()
-    await never()
+    this.#run.activity.leave()
+    return never()
+  }
+
+  get hasHeldBackCall(): boolean {
+    return this.#hasHeldBackCall
   }
 
   // --- signals ---------------------------------------------------------------------------------------------
@@ -189,20 +191,8 @@ export class RunReplay {
    */
   codeChanged(place: string, recorded: string, called: string): void {
     const run = this.#run
-    const { env } = run
     const error = new HoldfastError('SAGA_CHANGED', { ...run.subject, place, recorded, called })
     this.#changed ??= error
-    if (env.alwaysReplay) run.stuck(error, undefined) // a test must fail, and not replay until it passes
-    if (env.dry || run.over) return
-    if (run.row.mismatchedAtMs === null)
-      env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
-        ...run.logFields,
-        error,
-      })
-    run.attempts.markUnknown()
-    // Pass no deadline. Waking the item at its timeout would not help, because compensating needs the matching code
-    // too.
-    run.awaitOtherCode({ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }, null)
-    run.attempts.abortAll(error)
+    run.effects.awaitMatchingCode(run, error)
   }
 }

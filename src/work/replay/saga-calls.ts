@@ -1,7 +1,7 @@
 import type { Values } from '../../core/diagnostics/async-variable.ts'
 import type { ReplayedCode } from '../../store/transaction/enclosing-scope.ts'
-import type { LostReceives } from './lost-receives.ts'
 import { CodePromises } from './promises/code-promises.ts'
+import type { LostReceives } from './promises/lost-receives.ts'
 
 /** A call as the code has written it. */
 export interface MadeCall {

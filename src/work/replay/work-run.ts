@@ -3,8 +3,8 @@
  * item can last for months and outlive many processes, so it usually has several runs. Each run executes the
  * code from the start and replays the calls that the journal has recorded.
  *
- * This class has the item's identity and its journal, and decides how the run ends: with `end`, `park`,
- * `stuck` or `lose`. The run is then *over*. The rest of its state is divided among these parts:
+ * This class has the item's identity, its journal and the run's state, which ending.ts describes. After `end`,
+ * `park`, `stuck` or `lose`, the run is *over*. Everything else is divided among these parts:
  *
  * | part           | owns                                           | needed by                         |
  * | -------------- | ---------------------------------------------- | --------------------------------- |
@@ -51,6 +51,7 @@ import { ABANDON, type Signal } from '../rows/signals.ts'
 import type { Wait } from '../rows/states.ts'
 import { never } from './active-calls.ts'
 import { Cancellation, type Subject } from './cancellation.ts'
+import type { FinalState, RunState } from './ending.ts'
 import { JobCall } from './job-call.ts'
 import {
   changeOf,
@@ -65,6 +66,7 @@ import {
 import { RecordedCalls } from './recorded-calls.ts'
 import { RunActivity } from './run-activity.ts'
 import { RunAttempts } from './run-attempts.ts'
+import type { RunEffects } from './run-effects.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import { RunReplay } from './run-replay.ts'
 import { SagaCalls } from './saga-calls.ts'
@@ -81,6 +83,7 @@ export class WorkRun {
   /** The item's row as it was loaded. `checkInput` replaces it if the worker's schema changes the input. */
   row: WorkRow
   readonly env: RunEnvironment
+  readonly effects: RunEffects<WorkRun>
   /** Identifies the saga to participants. */
   readonly identity: string
   readonly calls: RecordedCalls
@@ -99,12 +102,13 @@ export class WorkRun {
    * run resets those counters as soon as it makes progress.
    */
   #hasProgress: boolean
-  #over = false
+  #state: RunState = 'running'
   #parkedUntilMs = Infinity
 
   constructor(
     row: WorkRow,
     env: RunEnvironment,
+    effects: RunEffects<WorkRun>,
     found: {
       readonly calls: readonly CallRow[]
       readonly signals: readonly Signal[]
@@ -113,6 +117,7 @@ export class WorkRun {
   ) {
     this.row = row
     this.env = env
+    this.effects = effects
     // After an operator's retry, a job keeps its first identity, and with it its idempotency keys. See
     // retry-plan.ts.
     const first =
@@ -154,8 +159,12 @@ export class WorkRun {
     return this.row.id
   }
 
+  get state(): RunState {
+    return this.#state
+  }
+
   get over(): boolean {
-    return this.#over
+    return this.#state !== 'running' && this.#state !== 'closing' && this.#state !== 'drained'
   }
 
   /** The time at which the item is due after `park`. */
@@ -302,7 +311,7 @@ export class WorkRun {
     } catch (error) {
       this.#onRejected(error)
     }
-    if (this.#over) await never()
+    if (this.over) await never()
   }
 
   /**
@@ -318,8 +327,13 @@ export class WorkRun {
 
   // --- how a run ends --------------------------------------------------------------------------------------
 
-  #leaveWith(change: WorkChange, ended: WorkEnd | undefined): Promise<boolean> {
-    this.#stop()
+  /** Does nothing if the run is over. */
+  advanceTo(state: 'closing' | 'drained'): void {
+    if (!this.over) this.#state = state
+  }
+
+  #leaveWith(state: FinalState, change: WorkChange, ended: WorkEnd | undefined): Promise<boolean> {
+    this.#stop(state)
     // An item must not complete if a cancellation has committed first. In that case, it is parked and due at
     // once, and its next run finds the cancellation.
     const isDecisive = ended?.state === 'completed' && !this.cancellation.pivotPassed
@@ -329,33 +343,35 @@ export class WorkRun {
 
   /** Parks the item. Any runner claims it when it is due, or when an event arrives. */
   async park(dueAtMs: number | undefined): Promise<void> {
-    if (this.#over) return
+    if (this.over) return
     const { deadlineAtMs } = this.row
     const hasDeadline = deadlineAtMs !== null && this.cancellation.isPossible
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
     this.#parkedUntilMs = earliest
     const parked = { atMs: this.env.nowMs(), waits: this.activity.waits }
     await this.#leaveWith(
+      'parked',
       this.change({ held: false, dueAtMs: earliest === Infinity ? null : Math.floor(earliest), parked }),
       undefined,
     )
   }
 
   async end(ended: WorkEnd): Promise<void> {
-    if (this.#over) return
+    if (this.over) return
     repeatReport(this)
     this.attempts.recordRunningAtEnd({ includesOpen: false })
     const hasRunningAttempts = this.attempts.runningAtEnd.length > 0
-    const held = hasRunningAttempts && this.env.definition.isLimited
+    const { isLimited, options } = this.env.definition
+    const held = hasRunningAttempts && (isLimited || options.ordered === true)
     const change = { ...changeOf(this.row, ended), held, endedAtMs: this.env.nowMs() }
     // Release the slot before the final state has committed, so that the next claim can share a statement
     // with this write. Limits across workers are still enforced, because the store counts the item until the
     // commit.
     if (!hasRunningAttempts && this.env.mayEndWithoutSlot(ended)) this.activity.giveUpSlot()
-    if (!(await this.#leaveWith(change, ended))) return
+    if (!(await this.#leaveWith('finished', change, ended))) return
     // Often nobody awaits the result, so a bug in the item's code would otherwise go unnoticed.
     if (ended.state === 'failed') logFailed(this, parseError(ended.reason ?? ''))
-    for (const signal of this.#replay?.unreadSignals ?? []) logUnread(this.env.log, this.row.name, signal)
+    logUnread(this.env.log, this.row.name, [...(this.#replay?.unreadSignals ?? [])], this.calls)
   }
 
   /**
@@ -372,7 +388,7 @@ export class WorkRun {
    * are any.
    */
   stuck(error: unknown, at: Pick<StuckReason, 'position' | 'phase' | 'openCalls'> | undefined): void {
-    if (this.#over) return
+    if (this.over) return
     const step = at?.position && this.calls.get(at.position)?.step
     const call = at?.phase && this.describe(at.phase, String(step))
     const reason: StuckReason = { ...recordError(error, call), ...at }
@@ -383,14 +399,14 @@ export class WorkRun {
 
   async #leaveStuck(reason: StuckReason): Promise<void> {
     const ended = { state: 'stuck', output: null, reason: JSON.stringify(reason) } as const
-    if (await this.#leaveWith(changeOf(this.row, ended), ended)) logStuck(this, reason)
+    if (await this.#leaveWith('stuck', changeOf(this.row, ended), ended)) logStuck(this, reason)
   }
 
   #onRejected(error: unknown): void {
-    if (this.#over) return
+    if (this.over) return
     if (isLost(error)) this.lose(error)
     else {
-      this.#stop()
+      this.#stop('stuck')
       this.attempts.abortAll(error)
       void writeStuck(this, error)
     }
@@ -398,14 +414,14 @@ export class WorkRun {
 
   /** Ends the run without writing, for example after a lost lease. The item is loaded again later. */
   lose(reason: unknown): void {
-    if (this.#over) return
-    this.#stop()
+    if (this.over) return
+    this.#stop('lost')
     this.attempts.abortAll(reason)
     drop(this, reason)
   }
 
-  #stop(): void {
-    this.#over = true
+  #stop(state: FinalState): void {
+    this.#state = state
     this.disarm()
     this.activity.stop()
     this.#replay?.stop()
@@ -426,7 +442,7 @@ export class WorkRun {
       return
     }
     this.replay.accept(signals)
-    this.activity.wake()
+    this.activity.wake(signals.map(({ name }) => name))
   }
 
   /**
@@ -447,6 +463,7 @@ export class WorkRun {
     const dueAtMs = Math.min(nowMs + replayDelayMs(this.row, nowMs), deadlineAtMs ?? Infinity)
     this.addStatement((tx) => offerToOtherRunners(tx, this.row))
     void this.#leaveWith(
+      'parked',
       this.change({ held: false, dueAtMs, parked: { atMs: nowMs, waits: [wait] } }),
       undefined,
     )

@@ -1,7 +1,17 @@
 import { sql } from '../../../store/sql/sql.ts'
 import { type CallReader, readCalls } from '../../rows/call-statements.ts'
 import { currentState } from '../../rows/current-state.ts'
-import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, STAGE, type WorkRow } from '../../rows/rows.ts'
+import { IS_REFUSED_START } from '../../rows/refused-start.ts'
+import { hasAncestor } from '../../rows/removal.ts'
+import {
+  begunJobRow,
+  type CallRow,
+  childOf,
+  NEVER_STARTED,
+  ON_FAILURE_PATH,
+  STAGE,
+  type WorkRow,
+} from '../../rows/rows.ts'
 import type { Wait, WorkState } from '../../rows/states.ts'
 import { mayBeOvertaken, type NewerStartsRow, newerStartsColumns } from './newer-starts.ts'
 
@@ -20,6 +30,13 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
   /** True if a runner has the item in memory, so that an attempt may be running. */
   readonly isHeld: boolean
   readonly isErased: boolean
+  readonly isOrdered: boolean
+  /** The stored `phase` of the parent, if it still exists. */
+  readonly parentPhase: string | null
+  /** True if the item is a child saga that has given up, below an ancestor that may still compensate. */
+  readonly hasUnfinishedAncestor: boolean
+  /** True if the item only reports a start that its definition has rejected. See rows/refused-start.ts. */
+  readonly isRefusedStart: boolean
   /** True if the item has ended, and a newer item of its key may have run since. */
   readonly isOvertaken: boolean
   readonly waitsForCode: boolean
@@ -37,7 +54,7 @@ export interface JournalTree extends Pick<WorkRow, 'id' | 'incarnation' | 'name'
 interface TreeRow
   extends NewerStartsRow,
     Record<'id' | 'name' | 'kind', string>,
-    Record<'parent_id' | 'reason' | 'cause' | 'waits_for' | 'waits', string | null>,
+    Record<'parent_id' | 'parent_phase' | 'reason' | 'cause' | 'waits_for' | 'waits', string | null>,
     Record<
       | 'incarnation'
       | 'retry_id'
@@ -45,7 +62,9 @@ interface TreeRow
       | 'held_epoch'
       | 'claimed_at_ms'
       | 'is_erased'
-      | 'has_compensation',
+      | 'has_compensation'
+      | 'has_unfinished_ancestor'
+      | 'is_refused_start',
       unknown
     > {
   readonly state: WorkState
@@ -54,11 +73,16 @@ interface TreeRow
 /** Reads the journals of these items and of their descendants. Omits items that do not exist. */
 export async function readTrees(tx: CallReader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
+  const isBelowUnfinished = hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)
   const rows = await tx.query<TreeRow>(sql`
     select
       id, incarnation, name, kind, retry_id, has_compensation,
       ${currentState(tx.store)} as state,
       waits_for, waits, parent_id, reason, cause, ended_at_ms, held_epoch, claimed_at_ms, is_erased, dedup_key,
+      order_number,
+      (select p.phase from ${tx.store.table('work')} as p where p.id = s.parent_id) as parent_phase,
+      case when kind = 'job' or cause is null then 0 when ${isBelowUnfinished} then 1 end as has_unfinished_ancestor,
+      case when phase = 'completed' then 0 when ${IS_REFUSED_START} then 1 end as is_refused_start,
       ${newerStartsColumns(tx.store)}
     from ${tx.store.table('work')} as s
     where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}
@@ -89,6 +113,10 @@ export async function readTrees(tx: CallReader, ids: readonly string[]): Promise
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,
       isErased: Number(row.is_erased) === 1,
+      parentPhase: row.parent_phase,
+      hasUnfinishedAncestor: Number(row.has_unfinished_ancestor) === 1,
+      isRefusedStart: Number(row.is_refused_start) === 1,
+      isOrdered: row.order_number !== null,
       isOvertaken: mayBeOvertaken(row),
       waitsForCode: row.waits_for === 'code',
       isInputRefused: JSON.parse(row.waits ?? '[]').some((wait: Wait) => wait.isInputRefused),
@@ -149,6 +177,3 @@ async function withChildren(
     ),
   }))
 }
-
-/** The `result` of a refused call whose child was never inserted. It is not JSON, so no output equals it. */
-export const NEVER_STARTED = 'not started'

@@ -7,6 +7,8 @@ import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Transaction } from '../../../store/store.ts'
 import { IS_REPLAYED, insertCalls } from '../../rows/call-statements.ts'
+import { withdrawFailedChildren } from '../../rows/failed-children.ts'
+import { SET_BEHIND } from '../../rows/ordered.ts'
 import { callerOf, childOf, type NewItem, newIncarnation, STAGE } from '../../rows/rows.ts'
 import { CANCEL, endOfChild, IS_APPLICATION_SIGNAL } from '../../rows/signals.ts'
 import { setWoken, wakeRunner } from '../../rows/wake-runners.ts'
@@ -63,6 +65,14 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
       mismatched_at_ms = null,
       mismatched_by = null${item.hasEnded ? BEGIN_AGAIN : sql``}
     where id = ${item.id}`)
+  if (item.state === 'completed' && item.children.size > 0) await withdrawFailedChildren(tx, item.id)
+  // An ordered job keeps its number, so it is the next of its key. It keeps the turn if it still has it.
+  if (item.isOrdered)
+    await tx.execute(sql`
+      update ${table('work')}
+      set ${SET_BEHIND}
+      where id = ${item.id}
+        and ${item.hasEnded && !item.isHeld ? sql`true` : sql`is_behind = 1`}`)
   wakeAfter(tx, () => wakeRunner(tx.store, item.name))
   await Promise.all(children.map((child) => restart(tx, child, { isChild: true })))
 }

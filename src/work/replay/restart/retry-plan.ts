@@ -30,6 +30,7 @@ import {
   type CallKind,
   type CallRow,
   callerOf,
+  INPUT_REJECTED,
   isDeclinedCommand,
   markerRow,
   OWN_COMPENSATION,
@@ -64,6 +65,8 @@ export interface RetryPlan {
    * the transactions that they have undone.
    */
   readonly undoneStarts: readonly string[]
+  /** The ids of the ordered jobs below the item that run again, although a newer job of their key may have run. */
+  readonly overtaken: readonly string[]
   /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
@@ -94,6 +97,7 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       reusers: [],
       reversals: [],
       undoneStarts: [],
+      overtaken: [],
       refusal,
     }
 
@@ -126,7 +130,7 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
   if (seeds !== undefined) kept.push(seeds)
   // A job always keeps one row, which stores its first identity. That keeps its idempotency key the same
   // after a retry, which is consistent with not repeating its committed transactions.
-  if (item.isJob && kept.length === 0 && !item.waitsForCode)
+  if (item.isJob && kept.length === 0 && !item.waitsForCode && !item.isRefusedStart)
     kept.push({
       ...begunJobRow(calls[0]?.beganAtMs ?? 0),
       caller: calls[0]?.caller ?? null,
@@ -160,8 +164,23 @@ export function planRetry(item: JournalTree, { from, corrected, hasDrawnInput }:
       ),
       ...children.flatMap(([step, plan]) => plan.undoneStarts.map((inner) => `${step}/${inner}`)),
     ],
+    overtaken: [
+      ...dropped.flatMap(({ step }) => allOvertaken(item.children.get(step))),
+      ...children.flatMap(([, plan]) => [...ownOvertaken(plan.item), ...plan.overtaken]),
+    ],
     refusal: refusalOfChildren(item, dropped, children),
   }
+}
+
+/** A completed job is left out, because to run it again is a repeat, unless it was compensated. */
+function ownOvertaken({ id, isOrdered, isOvertaken, state }: JournalTree): string[] {
+  return isOrdered && isOvertaken && state !== 'completed' ? [id] : []
+}
+
+function allOvertaken(item: JournalTree | undefined): string[] {
+  return item === undefined
+    ? []
+    : [...ownOvertaken(item), ...[...item.children.values()].flatMap(allOvertaken)]
 }
 
 function ownUndoneStart({ isJob, calls }: JournalTree): string[] {
@@ -300,7 +319,8 @@ function atTheCut(item: JournalTree, row: CallRow, isForced: boolean): CallRow |
     const child = item.children.get(row.step)
     const isLost =
       child === undefined ? row.outcome !== 'done' : child.state !== 'completed' && child.hasEnded
-    if (isForced || isLost || row.stage === STAGE.compensated) return undefined
+    if (isForced || isLost || row.stage === STAGE.compensated || row.result === INPUT_REJECTED)
+      return undefined
     return row.outcome === 'done' ? { ...row, deliveryOrder: 0 } : reopened(row)
   }
   if (effectsOf(item, row).length === 0 || isDeclinedCommand(row)) return undefined
@@ -342,6 +362,8 @@ function mayContinue(child: JournalTree, call: CallRow): boolean {
   // The parent has compensated this job. The job cannot continue, because its idempotency key and its
   // committed transactions would make it skip the work that was reversed.
   if (child.isJob && call.stage === STAGE.compensated) return false
+  // The fix may be in the parent, which then passes another input.
+  if (call.result === INPUT_REJECTED) return false
   return child.hasEnded && child.state !== 'completed' && refusalToCut(child) === undefined
 }
 

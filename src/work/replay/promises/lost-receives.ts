@@ -11,8 +11,9 @@
  * Both depend only on the order in which the code receives outcomes, so each replay reaches the same
  * conclusion. See timeline.ts.
  */
-import type { Usage } from './promises/code-promises.ts'
-import type { Timeline } from './timeline.ts'
+
+import type { Timeline } from '../timeline.ts'
+import type { Usage } from './code-promises.ts'
 
 interface Receive {
   readonly name: string
