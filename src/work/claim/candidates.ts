@@ -9,7 +9,8 @@
  * If all heads of a kind belong to keys that are at their limit, the claim *walks* the keys: it reads the
  * heads of one key after another. The walk must not visit a key whose items are due next week, so it covers
  * only *ready* items (the column `is_ready`). An item is ready if it was due at its start. `markReady` marks
- * the other items once they are due, but only when a claim needs that. A lane that is not narrowed to one key
+ * the other items once they are due, but only when a claim needs that. The walk also leaves out the
+ * items that wait long for the rate of their key (throttled.ts). A lane that is not narrowed to one key
  * contains all items, whether or not they are ready.
  *
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
@@ -31,6 +32,9 @@ import {
   hasRatedRetries,
   hasRoomInWindow,
   isRatedUrgency,
+  isThrottled,
+  isThrottledOfKey,
+  isWithinRateOfKey,
   retriesHoldTheirKey,
   usedInWindow,
 } from './rates.ts'
@@ -161,10 +165,11 @@ const KIND_OF_QUOTA = sql`(select u.kind, u.due_at_ms) as g`
  */
 function needsScheduler(store: Store): Sql {
   const unready = sql`select 1 from ${unreadyFrom(store, sql`u.kind`)} order by poll_at_ms limit 1`
+  const throttled = sql`select 1 from ${store.table('work')} where ${isThrottled(sql`u.kind`)} limit 1`
   const isDue = sql`poll_at_ms <= ${evaluatedOnce(store.dialect.nowMs)}`
   const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isDue}`, { room: DEEP_HEAD })
   const keylessOrCancelled = sql`select 1 from ${heads} where s.work_key is null or s.cancel = 1 limit 1`
-  return sql`(coalesce((${unready}), (${keylessOrCancelled})) is not null)`
+  return sql`(coalesce((${unready}), (${throttled}), (${keylessOrCancelled})) is not null)`
 }
 
 /**
@@ -236,9 +241,12 @@ export async function markReady(tx: Transaction, name: string): Promise<void> {
     order by poll_at_ms
     ${constantLimit(MARKED_MAX)}
     ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-  // With a join on the id, PostgreSQL could read the whole table.
-  const isDue = dialect.name === 'postgres' ? sql`id = any(array(${due}))` : sql`id in (${due})`
-  await tx.execute(sql`update ${table('work')} set is_ready = 1 where ${isDue}`)
+  await tx.execute(sql`update ${table('work')} set is_ready = 1 where ${isAmong(tx.store, due)}`)
+}
+
+/** Matches the items whose ids `query` selects. With a join on the id, PostgreSQL could read the whole table. */
+export function isAmong({ dialect }: Store, query: Sql): Sql {
+  return dialect.name === 'postgres' ? sql`id = any(array(${query}))` : sql`id in (${query})`
 }
 
 function unreadyFrom({ table, dialect }: Store, name: string | Sql): Sql {
@@ -250,25 +258,31 @@ function unreadyFrom({ table, dialect }: Store, name: string | Sql): Sql {
 }
 
 /**
- * Visits the keys in order from `firstKey` on, and reads the first due items of each key that is not at its
- * limit. If it stops after `KEYS_MAX` keys, `lastKey` is the last of them.
+ * Visits the keys in order from `firstKey` on, and reads the first due items of each key that is not in `full`
+ * or at its rate. If it stops after `KEYS_MAX` keys, `lastKey` is the last of them.
  */
 export async function readHeadsOfKeys(
   tx: Transaction,
   definition: ResolvedDefinition,
   usage: Usage,
   search: Search,
-  firstKey: string,
+  { full, firstKey }: { readonly full: readonly string[]; readonly firstKey: string },
 ): Promise<{ heads: Candidate[]; lastKey: string | undefined }> {
   const { store } = tx
-  const { concurrencyPerKey, held, storedConcurrency } = usage
-  const full = [...held]
-    .filter(([key, count]) => count >= limitOfKey(concurrencyPerKey, storedConcurrency.get(key)))
-    .map(([key]) => key)
-  const room = Math.min(search.room, freeSlots(usage), limitOfKey(concurrencyPerKey, LIMIT_MAX))
+  const room = Math.min(search.room, freeSlots(usage), limitOfKey(usage.concurrencyPerKey, LIMIT_MAX))
   const where = sql`${inLaneOfKey(definition.name)} and ${isWanted(store, search)}`
   const walk = sql`with recursive ${freeKeysOf(store, definition, full, firstKey)}`
-  const heads = headsOf(store, sql`free`, where, { ...search, room })
+  const throttled = sql`
+    select 1
+    from ${store.table('work')}
+    where ${isThrottledOfKey(store, definition.name, sql`g.work_key`)}
+    limit 1`
+  const inOrder = sql`(
+    select urgency, work_key
+    from free as g
+    where not ${isRatedUrgency(definition, sql`g.urgency`)} or (${throttled}) is null
+  )`
+  const heads = headsOf(store, usage.ratePerKey ? inOrder : sql`free`, where, { ...search, room })
   // `walked` always has one row, so the query returns `last_key` even if it finds no items.
   const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
     sql`
@@ -288,30 +302,27 @@ export async function readHeadsOfKeys(
  * items. It omits the keys in `full`, which are at their `concurrencyPerKey`, and the keys that have used up
  * their rate.
  */
-function freeKeysOf(
+export function freeKeysOf(
   store: Store,
   definition: ResolvedDefinition,
   full: readonly string[],
   firstKey: string,
 ): Sql {
-  const { name, options } = definition
   const isFull = store.dialect.isOneOf(sql`g.work_key`, 'text', full)
-  const isRated = isRatedUrgency(definition, sql`g.urgency`)
-  const keyHasRoom = hasRoomInWindow(store, name, options.ratePerKey, sql`g.work_key`)
   return sql`
-    ${keysOf(store, name, firstKey)},
+    ${keysOf(store, definition.name, firstKey)},
     free as (
       select urgency, work_key
       from keys as g
       where g.work_key is not null
         and not (${isFull})
-        and (not ${isRated} or ${keyHasRoom})
+        and ${isWithinRateOfKey(store, definition, sql`g`)}
       ${constantLimit(KEYS_MAX)}
     )`
 }
 
 /** Defines the table `keys`, with the pairs of an `urgency` value and a key that have ready items. */
-function keysOf(store: Store, name: string | Sql, firstKey: string): Sql {
+export function keysOf(store: Store, name: string | Sql, firstKey: string): Sql {
   const ready = sql`${store.table('work')} where name = ${name} and ${inIndex('ready')}`
   const below = (urgency: Sql) =>
     sql`(select urgency from ${ready} and urgency < ${urgency} order by urgency desc limit 1)`
@@ -340,7 +351,7 @@ function keysOf(store: Store, name: string | Sql, firstKey: string): Sql {
     )`
 }
 
-function inLaneOfKey(name: string | Sql): Sql {
+export function inLaneOfKey(name: string | Sql): Sql {
   return sql`name = ${name} and urgency = lane.urgency and work_key = lane.work_key and ${inIndex('ready')}`
 }
 
@@ -375,7 +386,7 @@ export function selectClaimable(store: Store, given: ResolvedDefinition, withinM
   if (ratePerKey === undefined) return [heads]
   const dueHeadsOfKeys = headsOf(store, sql`free`, sql`${inLaneOfKey(name)} and ${isDue}`, { room: 1 })
   // The first due items may all belong to keys that have reached their rate limit. So also look at the other
-  // keys, and at due items that `markReady` has not marked yet.
+  // keys, at due items that `markReady` has not marked yet, and at throttled items.
   return [
     heads,
     sql`
@@ -384,6 +395,10 @@ export function selectClaimable(store: Store, given: ResolvedDefinition, withinM
       from ${dueHeadsOfKeys}
       where ${kindHasRoom}`,
     sql`select 1 from ${unreadyFrom(store, name)} and ${kindHasRoom}`,
+    sql`
+      select 1
+      from ${store.table('work')} as s
+      where ${isThrottled(name)} and ${isDue} and ${kindHasRoom} and ${keyHasRoom}`,
   ]
 }
 
@@ -402,7 +417,7 @@ function isWanted(store: Store, { owner, crashThreshold, locked }: Wanted): Sql 
 }
 
 /** Returns a FROM clause with the first items of each lane that meet `where`, under the alias `s`. */
-function headsOf(
+export function headsOf(
   { dialect, table }: Store,
   lanes: Sql,
   where: Sql,

@@ -120,6 +120,11 @@ export class ClaimPlanner {
     return this.#claimable(nowMs).length > 0
   }
 
+  /** True if the latest poll has found due items of this kind that no claim has taken yet. */
+  isDue(name: string): boolean {
+    return this.#due.some((kind) => kind.name === name)
+  }
+
   // --- events ----------------------------------------------------------------------------------------------
 
   /**

@@ -11,6 +11,7 @@ import { logUnread } from '../replay/leave-memory.ts'
 import { kindsAs } from '../rows/columns.ts'
 import type { Holder } from '../rows/holders.ts'
 import type { StoredRow } from '../rows/row-shape.ts'
+import type { CallRow } from '../rows/rows.ts'
 import {
   CANCEL,
   isForReceive,
@@ -167,7 +168,15 @@ export async function logTooLate(store: Store, log: Log, missed: readonly Signal
       and ${unindexed(sql`ended_at_ms is not null`)}`)
   for (const { name, incarnation } of ended) {
     const isReceived = await readReceived({ store, query: store.read }, Number(incarnation))
-    for (const signal of signals)
-      if (signal.incarnation === Number(incarnation) && !isReceived(signal)) logUnread(log, name, signal)
+    const unread = signals.filter(
+      (signal) => signal.incarnation === Number(incarnation) && !isReceived(signal),
+    )
+    if (unread.length === 0) continue
+    const calls = await store.read<Pick<CallRow, 'kind' | 'step' | 'result'>>(sql`
+      select kind, step, case when kind = 'race' then result end as result
+      from ${store.table('work_call')}
+      where incarnation = ${Number(incarnation)}
+        and kind in ('race', 'receive')`)
+    logUnread(log, name, unread, calls)
   }
 }

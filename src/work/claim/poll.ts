@@ -8,6 +8,7 @@ import { isKindPaused } from '../rows/can-run.ts'
 import { columns } from '../rows/columns.ts'
 import { IS_ARMED, inIndex } from '../rows/conditions.ts'
 import { RUNNERS } from '../rows/holders.ts'
+import { marksOf } from '../rows/ordered.ts'
 import { unreadFor } from './events.ts'
 
 /** Describes the work that one runner looks for. */
@@ -54,6 +55,8 @@ export interface PollResult {
   readonly unread: readonly string[]
   /** The kinds that have a start request from SQL or Python. */
   readonly requested: readonly string[]
+  /** The kinds in which an ordered job may be next in line. See rows/ordered.ts. */
+  readonly marked: readonly string[]
   /**
    * The kinds that have a schedule whose time has come. The schedule may still have to wait for its previous
    * run to end.
@@ -72,7 +75,7 @@ export interface PollResult {
 }
 
 interface PollRow
-  extends Record<'now_ms' | 'peers' | 'is_registered' | 'has_expired', unknown>,
+  extends Record<'now_ms' | 'marked' | 'peers' | 'is_registered' | 'has_expired', unknown>,
     Record<'due_at_ms' | 'tick_at_ms' | 'unread' | 'requested' | 'is_paused' | 'due' | 'crashes', unknown> {
   /** If no kind has work, the poll returns a single row, in which this is null. */
   readonly kind: string | null
@@ -124,12 +127,13 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
           case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired
       )
       select
-        now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, is_paused,
+        now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, marked,
+        is_paused,
         ${ofDue(sql`count(*)`)} as due,
         ${ofDue(sql`max(crashes)`)} as crashes
       from fleet
       left join ${firstWork(store, poll, poll.floors)}
-        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null
+        on coalesce(due_at_ms, tick_at_ms, unread, requested, marked) is not null
         or is_paused = 1`),
   )
   const fleet = rows[0] as PollRow
@@ -151,6 +155,7 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
     firstDueMs: new Map(kinds.map(({ kind, due_at_ms }) => [kind, Number(due_at_ms ?? Infinity)])),
     unread: active.filter(({ unread }) => unread !== null).map(({ kind }) => kind),
     requested: kinds.filter(({ requested }) => requested !== null).map(({ kind }) => kind),
+    marked: kinds.filter(({ marked }) => marked !== null).map(({ kind }) => kind),
     paused: kinds.filter(({ is_paused }) => Number(is_paused) === 1).map(({ kind }) => kind),
     peers: Number(fleet.peers),
     isRegistered: fleet.is_registered !== null,
@@ -158,7 +163,7 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
     nowMs,
     idleMs: Math.min(
       ...active.map((row) =>
-        (row.unread ?? row.requested) === null ? Number(row.due_at_ms ?? Infinity) - nowMs : 0,
+        (row.unread ?? row.requested ?? row.marked) === null ? Number(row.due_at_ms ?? Infinity) - nowMs : 0,
       ),
     ),
   }
@@ -171,7 +176,7 @@ const KIND_AND_FLOOR = columns('kind due_at_ms')
 
 /**
  * Returns the table expression `found`, with one row for each kind. The row has the kind's earliest due time,
- * its next scheduled run, its first unread event and its first start request.
+ * its next scheduled run, its first unread event, its first start request and whether it has a mark.
  */
 export function firstWork(store: Store, { kinds, owner, declared }: Wanted, floors?: Floors): Sql {
   const { dialect, table } = store
@@ -210,6 +215,7 @@ export function firstWork(store: Store, { kinds, owner, declared }: Wanted, floo
       (${nextTick}) as tick_at_ms,
       (select number from ${table('work_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
       (${firstRequest}) as requested,
+      (select 1 from ${marksOf(store, sql`g.kind`)} order by work_key limit 1) as marked,
       case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused
     from ${dialect.rowsAs('g', KIND_AND_FLOOR, given)}
     limit ${kinds.length}

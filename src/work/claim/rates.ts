@@ -10,6 +10,7 @@ import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ResolvedDefinition, ResolvedWorkOptions } from '../definition/definition.ts'
+import { inIndex } from '../rows/conditions.ts'
 import { selectKeyLimit, UNKNOWN_LIMIT } from '../rows/key-limits.ts'
 
 type Rate = NonNullable<ResolvedWorkOptions['ratePerKey']>
@@ -50,7 +51,7 @@ export function isRatedUrgency({ kind }: ResolvedDefinition, urgency: Sql): Sql 
  */
 export function usedInWindow(store: Store, name: string, rate: Rate | undefined, key?: Sql): Sql {
   if (rate === undefined) return sql`0`
-  const rateKey = key === undefined ? sql`${name}` : sql`${`${name}\n`} || coalesce(${key}, '')`
+  const rateKey = key === undefined ? sql`${name}` : rateKeyOf(name, key)
   return sql`coalesce(
     (
       select f.used
@@ -70,6 +71,56 @@ export function hasRoomInWindow(store: Store, name: string, rate: Rate | undefin
       ? rate.limit
       : sql`coalesce(${selectKeyLimit(store, name, rate.limit, 'key_rate', key as Sql)}, ${UNKNOWN_LIMIT})`
   return sql`${usedInWindow(store, name, rate, key)} < ${limit}`
+}
+
+/** Returns the condition that the rate of its key does not hold back the item or the lane with this alias. */
+export function isWithinRateOfKey(store: Store, definition: ResolvedDefinition, alias: Sql): Sql {
+  const hasRoom = hasRoomInWindow(
+    store,
+    definition.name,
+    definition.options.ratePerKey,
+    sql`${alias}.work_key`,
+  )
+  return sql`(not ${isRatedUrgency(definition, sql`${alias}.urgency`)} or ${hasRoom})`
+}
+
+/** Selects the end of a key's latest window, as the latest claim of that key has stored it. */
+export function endOfWindow({ table }: Store, name: string, key: Sql): Sql {
+  return sql`(
+    select f.window_at_ms + f.window_ms
+    from ${table('work_rate_window')} as f
+    where f.rate_key = ${rateKeyOf(name, key)}
+  )`
+}
+
+/** Like `endOfWindow`, but null unless that window has reached `limit`, and has more than `leftMs` left. */
+export function endOfFullWindow(
+  store: Store,
+  { name, rate, key }: { readonly name: string; readonly rate: Rate; readonly key: Sql },
+  limit: Sql,
+  leftMs: number,
+): Sql {
+  return sql`(
+    select f.window_at_ms + f.window_ms
+    from ${store.table('work_rate_window')} as f
+    where f.rate_key = ${rateKeyOf(name, key)}
+      and f.used >= ${limit}
+      and ${isCurrent(store, { ...rate, perMs: rate.perMs - leftMs })}
+  )`
+}
+
+function rateKeyOf(name: string, key: Sql): Sql {
+  return sql`${`${name}\n`} || coalesce(${key}, '')`
+}
+
+/** Matches the throttled items of a kind. See throttled.ts. */
+export function isThrottled(name: string | Sql): Sql {
+  return sql`name = ${name} and ${inIndex('throttled')}`
+}
+
+/** Matches the items that were throttled in the latest window of a key. */
+export function isThrottledOfKey(store: Store, name: string, key: Sql): Sql {
+  return sql`${isThrottled(name)} and throttled_until_ms = ${endOfWindow(store, name, key)} and work_key = ${key}`
 }
 
 /**

@@ -23,6 +23,8 @@ interface Sweep {
    */
   readonly wasLostInOutage: boolean
   isInMemory(id: string): boolean
+  /** Resolves when the items that the runner's statements in flight may have claimed are in memory. */
+  claimsAnswered?(): Promise<void>
 }
 
 /**
@@ -39,6 +41,7 @@ export async function sweep(
   seen: Sweep,
 ): Promise<{ released: number; own: string[] }> {
   const held = await readHeld(store, holder)
+  await seen.claimsAnswered?.()
   const dropped = held.filter((row) => row.holder === holder.owner && !seen.isInMemory(row.id))
   const own = dropped.filter((row) => seen.wasLostInOutage && Number(row.is_former) === 1).map(({ id }) => id)
   const ids = dropped.map(({ id }) => id).filter((id) => !own.includes(id))

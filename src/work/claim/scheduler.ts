@@ -85,10 +85,15 @@ export function freeSlots({ concurrency = Infinity, held }: Usage): number {
   return [...held.values()].reduce((free, count) => free - count, concurrency)
 }
 
+/**
+ * `room` is the number of candidates that were read of each kind. Slots that have become free since then stay free,
+ * because an item that was not read may be more urgent than the remaining candidates.
+ */
 export function schedule(
   candidates: readonly Candidate[],
   usages: ReadonlyMap<string, Usage>,
   capacity: Capacity,
+  room: number,
 ): Schedule {
   const slots = new Map([...usages].map(([name, usage]) => [name, new Slots(usage)]))
   const suspects = [...capacity.suspects]
@@ -99,7 +104,8 @@ export function schedule(
   )
   for (const item of inTurns(sorted, shares)) {
     if (picked.length >= capacity.maxCount) break
-    if (shares.roomFor(item.name) === 0 && rankOf(item) !== TICK_PRIORITY) continue
+    const hasSlot = picked.length < room && shares.roomFor(item.name) > 0
+    if (!hasSlot && rankOf(item) !== TICK_PRIORITY) continue
     if (item.crashes >= crashThreshold(suspects)) continue
     if (!item.isCancelled && slots.get(item.name)?.take(item) === false) continue
     picked.push(item)

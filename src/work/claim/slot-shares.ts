@@ -96,7 +96,7 @@ export class SlotShares {
 const SLOTS_PER_KIND = { job: 10, saga: 100, schedule: 100 }
 
 /** The limits of one kind in one worker. Operators read them from `work_runner`. */
-export interface Limits extends Pick<ResolvedWorkOptions, 'concurrency' | 'rate'> {
+export interface Limits extends Pick<ResolvedWorkOptions, 'concurrency' | 'rate' | 'ordered'> {
   readonly concurrencyPerKey?: number | 'varies' | undefined
   readonly ratePerKey?: { readonly limit: number | 'varies'; readonly perMs: number } | undefined
   readonly concurrencyPerWorker: number
@@ -130,6 +130,7 @@ export function limitsOf({ kind, options }: ResolvedDefinition, ofWorker: number
     concurrency,
     concurrencyPerKey: concurrencyPerKey && shown(concurrencyPerKey),
     concurrencyPerWorker,
+    ordered: options.ordered || undefined,
     rate,
     ratePerKey: ratePerKey && { ...ratePerKey, limit: shown(ratePerKey.limit) },
   }

@@ -3,7 +3,7 @@ import { lacksHandler, parseError } from '../../core/error-record.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction, TransactionBase } from '../../store/store.ts'
 import { columns, columnsOf } from './columns.ts'
-import { REFUSED_START_PREFIX } from './refused-start.ts'
+import { IS_REFUSED_START } from './refused-start.ts'
 import { BIGINT, INTEGER, OPTIONAL_TEXT, rowShape, type StoredRow, TEXT } from './row-shape.ts'
 import { type CallRow, JOB_CALL, STAGE } from './rows.ts'
 
@@ -104,8 +104,6 @@ export async function recordJobAttempts(tx: Transaction, items: readonly Identif
   const { position, kind, step } = JOB_CALL
   const ids = items.map(({ id }) => id)
   // A job whose start request from SQL or Python was rejected gets no row, because its code does not run.
-  const prefixLength = sql.raw(String(REFUSED_START_PREFIX.length))
-  const isRefused = sql`substr(coalesce(input, ''), 1, ${prefixLength}) = ${REFUSED_START_PREFIX}`
   const anyCall = sql`
     select 1
     from ${table('work_call')}
@@ -123,7 +121,7 @@ export async function recordJobAttempts(tx: Transaction, items: readonly Identif
     from ${table('work')} as s
     where ${dialect.isOneOf(sql`id`, 'text', ids)}
       and kind = 'job'
-      and not ${isRefused}
+      and not ${IS_REFUSED_START}
       and (${anyCall}) is null`)
 }
 

@@ -6,13 +6,13 @@ import { Sql, type SqlPart, type SqlValue, sql } from '../../store/sql/sql.ts'
 const INTEGERS = new Set(
   [
     'delivery_order stage attempts priority place input_check lacks_handler begun is_decisive quota server_run',
-    'has_compensation key_concurrency key_rate',
+    'has_compensation key_concurrency key_rate is_unseen',
   ].flatMap((names) => names.split(' ')),
 )
 const BIGINTS = new Set(
   [
     'incarnation parent_incarnation retry_id epoch held_epoch guard_epoch lock_id concurrency concurrency_per_key',
-    'signal_incarnation signal_number',
+    'signal_incarnation signal_number order_number',
   ].flatMap((names) => names.split(' ')),
 )
 
@@ -21,11 +21,12 @@ export interface Column extends InsertColumn {
    * The SQL after the column's parameter, such as `::integer as "stage"`. It is built once, because each
    * commit needs dozens of these.
    */
-  readonly cast: SqlPart
+  readonly suffix: Record<Dialect['name'], SqlPart>
 }
 
 export function columnOf(name: string, type: Column['type']): Column {
-  return { name, type, cast: { kind: 'text', text: `::${type} as "${name}"` } }
+  const named = (cast: string): SqlPart => ({ kind: 'text', text: `${cast} as "${name}"` })
+  return { name, type, suffix: { postgres: named(`::${type}`), sqlite: named('') } }
 }
 
 export function columns(names: string): readonly Column[] {
@@ -42,8 +43,8 @@ export const columnsOf = (list: readonly Column[], prefix: 'g.' | '' = 'g.'): Sq
   sql.raw(list.map(({ name }) => `${prefix}"${name}"`).join(', '))
 
 /**
- * Builds a table expression from `rows`. A single row uses plain parameters instead of arrays, so that
- * PostgreSQL reuses its cached plan. With arrays, it would assume ten rows and plan each commit again.
+ * Builds a table expression from `rows`. A single row uses plain parameters. With arrays, PostgreSQL would
+ * assume ten rows and plan each commit again, and SQLite would have to parse JSON.
  */
 export function rowsOf(
   dialect: Dialect,
@@ -52,11 +53,11 @@ export function rowsOf(
   rows: readonly SqlValue[][],
 ): Sql {
   const [only] = rows
-  if (rows.length > 1 || only === undefined || !dialect.writableCte) return dialect.rowsAs(alias, list, rows)
+  if (rows.length > 1 || only === undefined) return dialect.rowsAs(alias, list, rows)
   const parts: SqlPart[] = [{ kind: 'text', text: '(select ' }]
-  list.forEach(({ cast }, i) => {
+  list.forEach(({ suffix }, i) => {
     if (i > 0) parts.push(COMMA)
-    parts.push({ kind: 'value', value: only[i] ?? null }, cast)
+    parts.push({ kind: 'value', value: only[i] ?? null }, suffix[dialect.name])
   })
   parts.push({ kind: 'text', text: `) as ${alias}` })
   return new Sql(parts)

@@ -24,6 +24,7 @@ const INDEXED = {
   urgency: 'poll_at_ms is not null and priority >= 0',
   ready: 'poll_at_ms is not null and work_key is not null and is_ready = 1',
   unready: 'poll_at_ms is not null and work_key is not null and is_ready = 0',
+  throttled: 'poll_at_ms is not null and is_ready = 2',
   deadline:
     'deadline_at_ms is not null and poll_at_ms is not null and urgency < 10000 ' +
     "and (begun = 1 or coalesce(dedup, 'unique') = 'unique')",
@@ -34,6 +35,8 @@ const INDEXED = {
   keyLimits: 'coalesce(key_concurrency, key_rate) is not null',
   dedupKey: "dedup_key > ''",
   dedup: 'dedup is not null and ended_at_ms is null',
+  line: 'is_behind is not null and (ended_at_ms is null or held_epoch is not null)',
+  marks: '(is_unseen = 1 or (is_behind = 0 and ended_at_ms is not null and held_epoch is null))',
   mismatched: 'mismatched_at_ms is not null',
   interrupted: 'interruptions >= 3',
 }

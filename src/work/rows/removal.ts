@@ -2,6 +2,8 @@
 import { unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
+import { DELETED_MARK, type DeletedMark, moveMarks } from './ordered.ts'
 import type { NewItem } from './rows.ts'
 
 /**
@@ -86,5 +88,8 @@ export async function removeWork(tx: Transaction, items: readonly EndedItem[]): 
   await tx.execute(sql`
     delete from ${table('work_signal')}
     where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`)
-  await tx.execute(sql`delete from ${table('work')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
+  const deleted = await tx.query<DeletedMark>(
+    sql`delete from ${table('work')} where ${isOneOf(sql.ident('id'), 'text', ids)} returning ${DELETED_MARK}`,
+  )
+  await runSteps(moveMarks(tx, deleted))
 }

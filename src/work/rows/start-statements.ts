@@ -5,6 +5,7 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { query, type Steps } from '../../store/transaction/steps.ts'
 import { columns, columnsOf, rowsOf } from './columns.ts'
+import { nextOrderNumber } from './ordered.ts'
 import type { NewItem } from './rows.ts'
 import { wakeRunner } from './wake-runners.ts'
 
@@ -12,12 +13,16 @@ import { wakeRunner } from './wake-runners.ts'
 const GIVEN = [
   'id incarnation name epoch holder held_epoch priority place parent_id parent_incarnation retry_id',
   'input_hash input input_check context trace retention_ms failure_retention_ms kind work_key dedup_key dedup',
-  'subject key_concurrency key_rate has_compensation',
+  'subject key_concurrency key_rate has_compensation is_unseen',
 ].join(' ')
 
-export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms total_timeout_ms`)
+export const START = columns(`${GIVEN} started_at_ms after_ms not_before_ms total_timeout_ms order_number`)
 
 export function startValues(item: NewItem): SqlValue[] {
+  return valuesAt(item, item.place, item.startedAtMs)
+}
+
+function valuesAt(item: NewItem, place: number, startedAtMs: number | null): SqlValue[] {
   return [
     item.id,
     item.incarnation,
@@ -26,7 +31,7 @@ export function startValues(item: NewItem): SqlValue[] {
     item.holder,
     item.heldEpoch,
     item.priority,
-    item.place,
+    place,
     item.parentId,
     item.parentIncarnation,
     item.retryId,
@@ -45,16 +50,18 @@ export function startValues(item: NewItem): SqlValue[] {
     item.keyConcurrency,
     item.keyRate,
     item.hasCompensation ? 1 : null,
-    item.startedAtMs,
+    item.order === undefined ? null : Number(item.order.isUnseen),
+    startedAtMs,
     item.delayMs,
     item.notBeforeMs,
     item.totalTimeoutMs,
+    item.order?.number ?? null,
   ]
 }
 
 export const START_NAMES = sql`
   ${columnsOf(columns(GIVEN), '')}, phase, begun, claimed_at_ms, started_at_ms, due_at_ms, deadline_at_ms,
-  is_ready`
+  is_ready, throttled_until_ms, is_behind, order_number`
 const GIVEN_COLUMNS = columnsOf(columns(GIVEN))
 
 /**
@@ -65,17 +72,23 @@ const GIVEN_COLUMNS = columnsOf(columns(GIVEN))
  * its start, and would count as delayed. The items of one statement would also get different times, and
  * `place` only orders items whose times are equal.
  */
-export function selectStarts({ dialect: { nowMs, greatest } }: Store, from: Sql): Sql {
+export function selectStarts(store: Store, from: Sql, throttledUntilMs?: Sql): Sql {
+  const { nowMs, greatest } = store.dialect
   const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`
   const dueAtMs = sql`${greatest}(${startedAtMs} + g.after_ms, coalesce(g.not_before_ms, 0))`
   const begun = sql`case when g.held_epoch is null then 0 else 1 end`
   const claimedAtMs = sql`case when g.held_epoch is not null then ${startedAtMs} end`
   const deadlineAtMs = sql`${dueAtMs} + g.total_timeout_ms`
-  const isReady = sql`case when ${dueAtMs} <= clock.now_ms then 1 else 0 end`
+  const untilMs = throttledUntilMs && sql`case when g.is_unseen is null then ${throttledUntilMs} end`
+  const ifDue = untilMs ? sql`case when ${untilMs} is null then 1 else 2 end` : sql`1`
+  const isReady = sql`case when ${dueAtMs} <= clock.now_ms then ${ifDue} else 0 end`
+  const ifOrdered = (value: Sql) => sql`case when g.is_unseen is not null then ${value} end`
+  const orderNumber = sql`coalesce(g.order_number, ${nextOrderNumber(store, sql`g.name`, sql`g.work_key`)})`
   return sql`
     select
-      ${GIVEN_COLUMNS}, 'forward', ${begun}, ${claimedAtMs}, ${startedAtMs}, ${dueAtMs}, ${deadlineAtMs},
-      ${isReady}
+      ${GIVEN_COLUMNS}, 'forward', ${begun}, ${claimedAtMs}, ${startedAtMs},
+      case when g.is_unseen is null then ${dueAtMs} end,
+      ${deadlineAtMs}, ${isReady}, ${untilMs ?? sql`cast(null as bigint)`}, ${ifOrdered(sql`1`)}, ${ifOrdered(orderNumber)}
     from ${from}
     cross join (select (select ${nowMs}) as now_ms) as clock
     where 1 = 1`
@@ -114,28 +127,30 @@ export async function insertWork(tx: Transaction, items: readonly NewItem[]): Pr
  * the same id or key, the first is inserted. Unlike `UNLESS_TAKEN`, this does not lock an existing item,
  * which would stay locked until the application's transaction ends.
  */
-export function* insertUnlessTaken(tx: Transaction, items: readonly NewItem[]): Steps<Map<NewItem, number>> {
+export function* insertUnlessTaken(
+  tx: Transaction,
+  items: readonly NewItem[],
+  throttledUntilMs?: Sql,
+): Steps<Map<NewItem, number>> {
   const { store } = tx
   const inserted = new Map<NewItem, number>()
   const isSorted = items.length > 1 && items.some(({ isNamed, uniqueKey }) => isNamed || uniqueKey !== null)
   // Items with the same due time and the same `place` run in the order in which they are stored. That is the
   // order of their inserts on SQLite, but PostgreSQL puts rows into the gaps that deleted rows have left.
   const needsPlaces = isSorted || store.dialect.name === 'postgres'
-  const places = new Map(items.map((item, place) => [item, needsPlaces ? place : 0]))
+  const places = new Map(needsPlaces ? items.map((item, place) => [item, place]) : [])
   let nowMs: number | null = null
   for (const chunk of inChunks(isSorted ? inLockOrder(items) : items)) {
     // All chunks get the start time of the first. Items with equal times run in the order of `place`, which
     // is the caller's order.
-    const given = chunk.map((item) => ({
-      ...item,
-      place: places.get(item) ?? 0,
-      startedAtMs: item.startedAtMs ?? nowMs,
-    }))
+    const given = chunk.map((item) =>
+      valuesAt(item, item.order?.number ? item.place : (places.get(item) ?? 0), item.startedAtMs ?? nowMs),
+    )
     const rows = yield* query<{ incarnation: unknown; started_at_ms: unknown }>(
       tx,
       sql`
         insert into ${store.table('work')} (${START_NAMES})
-        ${selectStarts(store, startRows(store, given))}
+        ${selectStarts(store, rowsOf(store.dialect, 'g', START, given), throttledUntilMs)}
         on conflict do nothing
         returning incarnation, started_at_ms`,
     )

@@ -20,7 +20,7 @@ export const WORK_STATES = [
  * The state of a job or another work item:
  * - `scheduled`: it was started with a delay, which has not passed yet.
  * - `queued`: it is due, and waits for a worker, a limit, or the end of a pause.
- * - `running`: a worker runs an attempt, or keeps the item in memory during a wait of up to `parkDelayMs`.
+ * - `running`: a worker runs an attempt, or keeps the item in memory during a wait. See `parkDelayMs`.
  * - `retrying`: an attempt has failed, and the next one has not begun.
  * - `waiting`: it sleeps, or waits for a signal, a reply, a child, or code that matches its journal.
  * - `compensating`: it runs or retries its `onFailure` or its compensations.

@@ -3,7 +3,7 @@ import { errorText } from '../../core/errors/error-text.ts'
 import { isSchema } from '../../core/validation/arguments.ts'
 import { encodeInput, encodeResult } from '../../core/validation/codec.ts'
 import { valueThat } from '../../core/validation/option-schemas.ts'
-import { writeSortedJson } from '../../core/validation/sorted-json.ts'
+import { hashSortedJson } from '../../core/validation/sorted-json.ts'
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 
 export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
@@ -43,16 +43,16 @@ export function encodeWorkResult(subject: string, value: unknown): string | null
 /** Hashes a JSON text. Ignores the order of object keys, because a database may reorder them. */
 export function hashValue(text: string | null): string | null {
   if (text === null) return null
-  return text.includes('{') ? hashJson(JSON.parse(text)) : digestOf(crypto.createHash('sha1').update(text))
+  return text.includes('{')
+    ? hashJson(JSON.parse(text))
+    : crypto.hash('sha1', text, 'base64url').slice(0, HASH_LENGTH)
 }
 
 function hashJson(json: unknown): string {
-  const hash = crypto.createHash('sha1')
-  writeSortedJson(json, 'label', (chunk) => hash.update(chunk))
-  return digestOf(hash)
+  return hashSortedJson('sha1', json, 'label').slice(0, HASH_LENGTH)
 }
 
-const digestOf = (hash: crypto.Hash) => hash.digest('base64url').slice(0, 16)
+const HASH_LENGTH = 16
 
 /** Compares two JSON texts, and ignores the order of object keys. */
 export function isSameValue(a: string | null, b: string | null): boolean {

@@ -10,6 +10,7 @@ import type { Store } from '../../store/store.ts'
 import { type ClaimedItem, claimOwn, claimScheduled } from '../claim/claim.ts'
 import { type Claimed, type ClaimPlan, ClaimPlanner } from '../claim/claim-planner.ts'
 import { isFullRead, logTooLate, markRead, readEvents } from '../claim/events.ts'
+import type { KeyWalk } from '../claim/key-walk.ts'
 import { markOverdue } from '../claim/overdue.ts'
 import {
   type DueKind,
@@ -32,6 +33,7 @@ import type { Holder } from '../rows/holders.ts'
 import { scopeOf } from '../rows/rows.ts'
 import type { Signal } from '../rows/signals.ts'
 import type { DeclaredSchedule } from '../schedules/declared-schedules.ts'
+import { OrderedJobs } from './ordered-jobs.ts'
 import { PollPlanner } from './poll-planner.ts'
 import { Prefetcher } from './prefetcher.ts'
 import type { RunnerLease } from './runner-lease.ts'
@@ -53,6 +55,9 @@ interface LoaderOptions {
   readonly schedules: readonly DeclaredSchedule[]
   onRegistered(): void
   onRequested(definition: ResolvedDefinition): void
+  onMarked(definition: ResolvedDefinition): void
+  /** True if the runner may begin items of this kind. */
+  isOpen(name: string): boolean
   /** Called if a schedule of this kind may be due. */
   onTick(definition: ResolvedDefinition): void
   start(claimed: ClaimedItem, guard: Guard): WorkRun | undefined
@@ -71,13 +76,14 @@ export class WorkLoader {
   readonly claims: ClaimPlanner
   readonly time: StoreTime
   readonly prefetcher: Prefetcher
+  readonly ordered: OrderedJobs
   readonly #parts: LoaderOptions
   readonly #wanted: Wanted
   readonly #floor: DueFloor
   /**
    * For each kind, the key at which the next claim continues its key-by-key search. See claim/candidates.ts.
    */
-  readonly #walks = new Map<string, string>()
+  readonly #walks = new Map<string, KeyWalk>()
   readonly #unblocked = new Set<string>()
   #suspects: WorkRun[] = []
   #isLoading = false
@@ -92,6 +98,14 @@ export class WorkLoader {
     this.time = new StoreTime(store.clock)
     this.prefetcher = new Prefetcher({
       ...parts,
+      start: (holder, claimed) => this.#start(holder, claimed),
+      sweepSoon: () => this.polls.sweepSoon(),
+    })
+    this.ordered = new OrderedJobs({
+      store,
+      known,
+      mayContinue: (name) =>
+        parts.isOpen(name) && !this.claims.isDue(name) && !(runs.isBehind && runs.shares.areContested),
       start: (holder, claimed) => this.#start(holder, claimed),
       sweepSoon: () => this.polls.sweepSoon(),
     })
@@ -158,6 +172,7 @@ export class WorkLoader {
         from ${firstWork(store, this.#wanted)}
         where ${hasPauseChanged}
           or requested is not null
+          or marked is not null
           or (is_paused = 0 and ${hasWorkSoon})
       )`
   }
@@ -179,7 +194,11 @@ export class WorkLoader {
     const { holder } = lease
     if (holder === undefined) return Infinity
     if (await this.#repair(holder, seen)) return 0
-    const { due, unread, ticking } = seen
+    const { due, unread, ticking, marked } = seen
+    for (const name of marked) {
+      this.ordered.found(name)
+      this.#parts.onMarked(this.#parts.known.get(name) as ResolvedDefinition)
+    }
     for (const name of ticking) this.#parts.onTick(this.#parts.known.get(name) as ResolvedDefinition)
     // Events can make items due, so the next poll follows immediately.
     const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(holder, unread))
@@ -332,6 +351,7 @@ export class WorkLoader {
     const released = sweeps ? await this.#sweep(holder, seen.hasExpiredRunner) : 0
     if (!wakes) return released > 0
     if (registers) await lease.register()
+    if (registers) await this.ordered.adopt()
     await wakeEarly(store, ...known.keys())
     this.polls.woke(holder.leaseEpoch)
     if (registers) this.#parts.onRegistered()
@@ -348,6 +368,7 @@ export class WorkLoader {
       isAfterOutage,
       wasLostInOutage,
       isInMemory: (id: string) => runs.keeps(id) || this.prefetcher.keeps(id),
+      claimsAnswered: () => this.ordered.answered(),
     }
     this.prefetcher.retryHandBacks()
     const dropped = [...this.#droppedRunning]
@@ -358,6 +379,7 @@ export class WorkLoader {
       await claiming
     }
     for (const id of dropped) this.#droppedRunning.delete(id)
+    await this.ordered.sweep()
     return released
   }
 

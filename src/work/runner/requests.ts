@@ -4,6 +4,7 @@ import { sql } from '../../store/sql/sql.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import { never } from '../replay/active-calls.ts'
 import type { WorkRun } from '../replay/work-run.ts'
+import { SET_BEHIND } from '../rows/ordered.ts'
 import type { RefusedStart } from '../rows/refused-start.ts'
 import { checkRequest } from '../start/start-requests.ts'
 
@@ -31,7 +32,7 @@ export async function runRefusedStart(
     })
   }
   const { store } = run.env
-  const { input, inputHash, inputCheck, key, subject, keyConcurrency, keyRate } = await checkRequest(
+  const { input, inputHash, inputCheck, key, subject, keyConcurrency, keyRate, order } = await checkRequest(
     store,
     definition,
     {
@@ -50,7 +51,7 @@ export async function runRefusedStart(
         subject = ${subject},
         key_concurrency = ${keyConcurrency},
         key_rate = ${keyRate},
-        begun = 0
+        begun = 0${order ? sql`, order_number = started_at_ms * 1000, ${SET_BEHIND}` : sql``}
       where id = ${run.id}`),
   )
   await run.park(Math.max(run.env.nowMs(), run.row.startedAtMs + (refused.options.delayMs ?? 0)))

@@ -22,7 +22,7 @@ export interface WorkRunnerOptions {
   readonly pollIntervalMs?: number | undefined
   /**
    * Work that waits for longer than this, for example for a retry, leaves the worker's memory. Any worker can
-   * resume it. Default 500.
+   * resume it. Unless this is 0, a saga with 100 calls or more stays longer while it waits for children. Default 500.
    */
   readonly parkDelayMs?: number | undefined
   /**
@@ -70,6 +70,7 @@ export function mayPrefetch(store: Store, runner: ResolvedRunner, definition: Re
     store.dialect.writableCte &&
     definition.kind === 'job' &&
     !definition.isLimited &&
+    !('isBatch' in definition.code) &&
     definition.options.debounce === undefined &&
     !runner.alwaysReplay &&
     !runner.schedules.some((schedule) => schedule.definition.name === definition.name)

@@ -14,10 +14,12 @@ import { StepTransactions } from '../attempts/step-transactions.ts'
 import type { ClaimedItem } from '../claim/claim.ts'
 import { Prefetched } from '../claim/prefetched.ts'
 import { sharesOf } from '../claim/slot-shares.ts'
+import { giveTurns } from '../claim/turns.ts'
 import type { ResolvedDefinition } from '../definition/definition.ts'
 import type { Guard } from '../journal/claim-guard.ts'
 import { Journal, type JournalStats } from '../journal/journal.ts'
 import { Barriers } from '../replay/barriers.ts'
+import { LIVE_EFFECTS } from '../replay/effects/live-effects.ts'
 import type { RunEnvironment } from '../replay/run-environment.ts'
 import { WorkRun } from '../replay/work-run.ts'
 import { TICK_PRIORITY, type WorkEnd, type WorkRow } from '../rows/rows.ts'
@@ -109,6 +111,7 @@ export class WorkRunner extends BackgroundPart {
       expectsClaim: () => this.#willClaim,
       expectsWrites: () => this.#expectsWrites(),
       claimInFlight: () => this.#working?.loader.claimOfBacklog,
+      planHandOver: (batch) => this.#working?.loader.ordered.plan(batch),
       trackFailures: () => this.#working?.life.activity('write the journal', {}, { delaysReady: false }),
     })
   }
@@ -160,6 +163,9 @@ export class WorkRunner extends BackgroundPart {
     const ticks = new BesidePoll(life, 'start the scheduled runs of', (definition) =>
       startDueRuns(store, definition, { ...options, signal: stopping }),
     )
+    const turns = new BesidePoll(life, 'find the next ordered jobs of', ({ name }) =>
+      giveTurns(store, name, stopping),
+    )
     const schedules = new DeclaredSchedules(store, options, lease.owner)
     const loader = new WorkLoader({
       store,
@@ -173,6 +179,8 @@ export class WorkRunner extends BackgroundPart {
       schedules: options.schedules,
       onRegistered: () => schedules.runnerBecameLive(),
       onRequested: (definition) => requests.found(definition),
+      onMarked: (definition) => turns.found(definition),
+      isOpen: (name) => this.#isOpen(name),
       onTick: (definition) => ticks.found(definition),
       start: (claimed, guard) => this.#start(claimed, guard),
     })
@@ -309,6 +317,7 @@ export class WorkRunner extends BackgroundPart {
     const run: WorkRun = new WorkRun(
       row,
       this.#environment(row, guard, (ended) => this.#over(run, ended)),
+      LIVE_EFFECTS,
       claimed,
     )
     this.#runs.add(run)
@@ -316,11 +325,8 @@ export class WorkRunner extends BackgroundPart {
     return run
   }
 
-  #environment(
-    { id, name, priority }: WorkRow,
-    guard: Guard,
-    onOver: RunEnvironment['onOver'],
-  ): RunEnvironment {
+  #environment(row: WorkRow, guard: Guard, onOver: RunEnvironment['onOver']): RunEnvironment {
+    const { id, name, priority } = row
     const { log, parkDelayMs, abandonTimeoutMs, alwaysReplay } = this.#options
     const { clock } = this.#store
     const beganAtMs = clock.monotonic()
@@ -336,7 +342,6 @@ export class WorkRunner extends BackgroundPart {
       abandonTimeoutMs,
       alwaysReplay,
       definition: this.#known.get(name) as ResolvedDefinition,
-      dry: false,
       nowMs: () => this.#nowMs(),
       raiseEpoch: async (above) => {
         await this.#store.execute(sql`
@@ -349,12 +354,21 @@ export class WorkRunner extends BackgroundPart {
       },
       onOver,
       onRetry: () => this.#runs.count(name, 'retried'),
+      onBatch: (followers) => {
+        this.#runs.counts.completed += followers.length
+        this.#runs.count(name, 'handled', followers.length)
+        for (const one of followers)
+          announceResult(this.#store, one, { state: 'completed', output: null, reason: null })
+      },
       onFailedAttempt: () => this.#working?.loader.prefetcher.attemptFailed(name),
       onDropped: () => this.#working?.loader.dropped(this.#runs.get(id)),
       hasFreeSlot: () => priority === TICK_PRIORITY || this.#runs.roomFor(name) > 0,
       mayEndWithoutSlot: ({ state }) => {
         if (state === 'completed') this.#runs.prefetched.ended(name, beganAtMs, clock.monotonic())
-        return this.#runs.admitEnd(id)
+        if (state !== 'completed' || !this.#working?.loader.ordered.keepsSlot(row))
+          return this.#runs.admitEnd(id)
+        this.#runs.slowStart.ends()
+        return false
       },
       onIdle: (idle) => {
         this.#runs.setIdle(name, idle)
@@ -367,6 +381,7 @@ export class WorkRunner extends BackgroundPart {
     if (!this.#runs.remove(run, ended)) return
     const { name, crashes } = run.row
     const { isLimited, options } = run.env.definition
+    const mayHaveNext = this.#working?.loader.ordered.left(run.row)
     if (run.attempts.runningAtEnd.length > 0) void this.#keepSlotForAttempts(run)
     if (ended !== undefined) announceResult(this.#store, run.row, ended)
     else if (run.parkedUntilMs <= this.#nowMs()) wakeRunner(this.#store, name)
@@ -375,7 +390,7 @@ export class WorkRunner extends BackgroundPart {
     else this.#working?.loader.claims.slotFreed(name)
     // Poll now, because this item might be due again, or other items might be waiting for its slot.
     if (ended === undefined) this.wake()
-    else if (isLimited || crashes > 0 || options.debounce) this.#claimSoon()
+    else if (isLimited || crashes > 0 || options.debounce || mayHaveNext) this.#claimSoon()
   }
 
   /**

@@ -45,6 +45,7 @@ export class Shutdown {
    */
   async #park(): Promise<void> {
     await this.#parts.loader.loaded
+    await this.#parts.loader.ordered.answered()
     const runs = this.#parts.runs.all()
     for (const run of runs) run.activity.yield()
     await this.#parts.loader.prefetcher.handBackAll()

@@ -46,9 +46,9 @@ export class WorkInMemory {
     return this.shares.roomFor(name)
   }
 
-  count(name: string, outcome: 'handled' | 'retried' | 'failed'): void {
+  count(name: string, outcome: 'handled' | 'retried' | 'failed', by = 1): void {
     const counts = this.countsByKind.get(name) ?? { handled: 0, retried: 0, failed: 0 }
-    counts[outcome] += 1
+    counts[outcome] += by
     this.countsByKind.set(name, counts)
   }
 
