@@ -4,7 +4,7 @@
  */
 import { checkArguments, show } from '../../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
-import type { SignalSchemas } from '../definition/definition.ts'
+import type { SignalSchemas } from '../definition/message-options.ts'
 
 /**
  * Returns the schema of the signal `name`, or undefined if the saga declares no signals.

@@ -17,8 +17,10 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
+import { throttleAtStart } from '../claim/throttled.ts'
 import { inIndex } from '../rows/conditions.ts'
 import { startDebounced } from '../rows/debounce.ts'
+import { DELETED_MARK, type DeletedMark, moveMarks } from '../rows/ordered.ts'
 import { INPUT_CHECK, type NewItem } from '../rows/rows.ts'
 import { insertUnlessTaken } from '../rows/start-statements.ts'
 import { encodeWorkValue, hashValue } from '../rows/value.ts'
@@ -59,7 +61,7 @@ export function* insertStarts(tx: Transaction, items: readonly NewItem[]): Steps
   const outcomes = new Map<NewItem, Started>()
   // A start is tried again if the conflicting item was deleted, has ended or was replaced meanwhile.
   for (let open = items; open.length > 0; open = open.filter((item) => !outcomes.has(item))) {
-    for (const [item, startedAtMs] of yield* insertUnlessTaken(tx, open))
+    for (const [item, startedAtMs] of yield* insertUnlessTaken(tx, open, throttleAtStart(tx.store, open)))
       outcomes.set(item, { id: item.id, isNew: true, incarnation: item.incarnation, startedAtMs })
     const blocked = open.filter((item) => !outcomes.has(item))
     if (blocked.length === 0) break
@@ -232,15 +234,16 @@ function* remove(
   const { table, dialect } = tx.store
   const ids = items.map(({ id }) => id)
   const incarnations = items.map(({ incarnation }) => Number(incarnation))
-  const rows = yield* query<{ incarnation: unknown }>(
+  const rows = yield* query<DeletedMark & { incarnation: unknown }>(
     tx,
     sql`
       delete from ${table('work')}
       where ${dialect.isOneOf(sql`id`, 'text', ids)}
         and ${dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
         and ${condition}
-      returning incarnation`,
+      returning incarnation, ${DELETED_MARK}`,
   )
+  if (condition === IS_FREE) yield* moveMarks(tx, rows)
   const deleted = rows.map(({ incarnation }) => Number(incarnation))
   yield* execute(
     tx,

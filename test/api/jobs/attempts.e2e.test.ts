@@ -151,9 +151,15 @@ describe.each(storeKinds)('retries on %s', (kind) => {
     expect([await after(0), await after(110 * MINUTE), await after(11 * MINUTE)]).toEqual([1, 1, 2])
   })
 
-  it('wait at most twelve hours, even if retryAfterMs is longer', async () => {
-    const { after } = await failing('job', undefined, { retryAfterMs: 1_000 * HOUR })
-    expect([await after(0), await after(11 * HOUR), await after(61 * MINUTE)]).toEqual([1, 1, 2])
+  it.each(['text', 'a date'])('of a job wait for a retryAfterMs that is %s', async (form) => {
+    const retryAfterMs = form === 'text' ? `${2 * HOUR}` : new Date(Date.now() + 2 * HOUR)
+    const { after } = await failing('job', undefined, { retryAfterMs })
+    expect([await after(0), await after(110 * MINUTE), await after(11 * MINUTE)]).toEqual([1, 1, 2])
+  })
+
+  it.each(['job', 'step', 'handler'])('of a %s wait for a retryAfterMs of many weeks', async (caller) => {
+    const { after } = await failing(caller, undefined, { retryAfterMs: 1_000 * HOUR })
+    expect([await after(0), await after(999 * HOUR), await after(61 * MINUTE)]).toEqual([1, 1, 2])
   })
 
   it.each([

@@ -1,5 +1,6 @@
 /** In a backlog, one statement completes some jobs and claims the next. A trigger counts the writes from outside. */
 import { createHash } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { manualClock } from '#support/manual-clock'
@@ -51,11 +52,25 @@ describe('a backlog of jobs', () => {
     },
   )
 
-  it('respects priorities between kinds that share their slots', async () => {
+  it.each([
+    ['short jobs', {}, () => {}],
+    [
+      'a rate, and slots that become free during a claim',
+      { rate: { limit: 1_000, perMs: 1_000 } },
+      (n: number) => sleep(n % 12),
+    ],
+  ])('respects priorities between kinds that share their slots, given %s', async (_, options, work) => {
     const { hf } = await freshShop('postgres')
     const begun: string[] = []
     const [mail, report] = ['mail', 'report'].map((name) =>
-      hf.job(name, (_: number) => void begun.push(name)),
+      hf.job(
+        name,
+        async (n: number) => {
+          begun.push(name)
+          await work(n)
+        },
+        options,
+      ),
     )
     const handles = [
       ...((await report?.startMany(hf, inputs(60))) ?? []),

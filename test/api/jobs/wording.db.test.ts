@@ -110,7 +110,9 @@ it('runs jobs through a success, a retry, a failure and a timeout without the wo
     met[name] = { name, rows }
     if (rows.length > 0) written.push(name)
   }
-  met.catalog = await query(`select indexdef from pg_indexes where schemaname = 'holdfast'
+  // The indexes of this header hold only the commands and replies of real sagas.
+  met.catalog =
+    await query(`select indexdef from pg_indexes where schemaname = 'holdfast' and indexdef not like '%"holdfast-saga"%'
     union all select column_name from information_schema.columns where table_schema = 'holdfast'
     union all select pg_get_functiondef(oid) from pg_proc where pronamespace = 'holdfast'::regnamespace`)
   Object.assign(met, { logs, spans: spans() })
