@@ -15,7 +15,7 @@ import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key
 import { checkHasRun } from '../store/orm/application-tx.ts'
 import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
-import type { ReplyTopic } from '../work/definition/definition.ts'
+import type { ReplyTopic } from '../work/definition/message-options.ts'
 import { parseIdentity } from '../work/rows/rows.ts'
 import { type Command, claimCommand, runningConsumer } from '../work/saga/command-consumers.ts'
 import {
@@ -37,7 +37,7 @@ import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
 import type { DefinedConsumer } from './internals.ts'
 import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
-import type { EventContext } from './topic.ts'
+import type { EventContext } from './topics/topic.ts'
 
 export interface SagaCommandContext extends EventContext {
   readonly sagaId: string

@@ -4,8 +4,10 @@ import { checkArguments, isFunction, isName } from '../core/validation/arguments
 import type { Stored } from '../core/validation/codec.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import type { SagaContext, SignalSchemas, StartOptions } from '../work/definition/definition.ts'
+import type { StartOptions } from '../work/definition/definition.ts'
 import type { SagaHandle, StartedHandle } from '../work/definition/handles.ts'
+import type { SignalSchemas } from '../work/definition/message-options.ts'
+import type { SagaContext } from '../work/definition/saga-context.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { type Argument, createDefinition, type ScheduleOptions, WorkSchema } from './work-definition.ts'
 
@@ -95,9 +97,8 @@ export interface SagaOptions<
    */
   readonly concurrencyPerKey?: number | ((input: Input) => number)
   /**
-   * At most `limit` sagas of this kind begin in each window of `perMs`, across all processes and keys. Other
-   * sagas wait for the next window. Steps and their retries do not count. Windows do not slide, so up to
-   * twice the limit can begin around the end of a window. Default: no limit.
+   * At most `limit` sagas of this kind begin in each fixed window of `perMs`, across all processes and keys.
+   * Steps and their retries do not count. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
   /** Like `rate`, for each `key` separately. `limit` can be a function, as for `concurrencyPerKey`. Default: no limit. */

@@ -1,3 +1,4 @@
+import type { SagaContext } from 'holdfast'
 import { afterEach, describe, expect, it } from 'vitest'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { previewRecovery } from '../../src/admin/queries/two-phase.ts'
@@ -8,18 +9,17 @@ import { holdfast } from '../cli/run.ts'
 import { clientOf, serve } from '../integrations/thrift-server/served.ts'
 import { listen, readUrl, send } from '../studio/http.ts'
 import { move, openWorld } from '../two-phase/world.ts'
-import { saga } from '../work/engine.ts'
-import { startRunner } from '../work/stores.ts'
+import { startWorker } from '../work/stores.ts'
 import { studio } from './on-store.ts'
 import { fill, fillDeadLetters } from './scene.ts'
 
-const order = saga('order', async (s) => {
+async function ship(s: SagaContext): Promise<void> {
   if (s.sagaId === 'waiting') await s.receive('paid')
   const fail = () => Promise.reject(new Error('the gate is closed'))
   const once = { retry: { maxAttempts: 1 } }
   if (s.sagaId === 'failed') await s.step('ship', fail, once)
   if (s.sagaId === 'stuck') await (await s.pivot('pay', () => 7)).step('ship', fail, once)
-})
+}
 
 async function frontEnds({ store, at }: { store: Store; at: string }, participants?: Record<string, Store>) {
   const page = await listen(studio(store, { authorize: () => 'ann', participants }))
@@ -41,11 +41,12 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
   it('agree on the state of each saga, and on why it is in that state', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
-    await using server = await serve(db.store, { sagas: [order] })
+    const order = db.hf.saga('order', ship)
+    await using server = await serve(db.store, { work: [order] })
     const client = await clientOf(server)
-    await using _runner = await startRunner(db.store, [order], { parkDelayMs: 1 })
+    await using _worker = await startWorker(db.hf, [order], { parkDelayMs: 1 })
     for (const id of ['waiting', 'stuck', 'failed', 'completed']) {
-      await order.start(db.store, undefined, { id })
+      await order.start(db.hf, undefined, { id })
       await expect
         .poll(() => ends.json(`sagas show ${id}`))
         .toMatchObject({
@@ -71,8 +72,9 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
   it('all reject a signal whose name imitates the reply to a step', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)
-    await using server = await serve(db.store, { sagas: [order] })
-    await order.start(db.store, undefined, { id: 'a' })
+    const order = db.hf.saga('order', ship)
+    await using server = await serve(db.store, { work: [order] })
+    await order.start(db.hf, undefined, { id: 'a' })
     const name = 'reply:ship'
     expect(await (await clientOf(server)).call(signalSaga, { id: 'a', name })).toHaveProperty('invalid')
     const request = { action: 'sagas.signal', filter: { ids: ['a'] }, name }

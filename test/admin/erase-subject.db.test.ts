@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
+import { mayBeOfSagas } from '../../src/admin/actions/erase-saga-copies.ts'
 import { INTERNALS } from '../../src/api/internals.ts'
 import { hasSubject } from '../../src/messaging/subject-header.ts'
 import { sql } from '../../src/store/sql/sql.ts'
@@ -80,20 +81,44 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
   })
 
   it.each(['queue_message', 'outbox_later', 'dead_letter'])(
-    'finds a subject in %s by its index',
+    'finds a subject and a saga in %s by their indexes',
     async (table) => {
       await using db = await freshHoldfast(kind)
       const { store } = db.hf[INTERNALS]
       const explain = sql.raw(kind === 'postgres' ? 'explain' : 'explain query plan')
-      const plan = await store.transaction(async (tx) => {
-        if (kind === 'postgres') await tx.execute(sql`set local enable_seqscan = off`)
-        return tx.query(
-          sql`${explain} select payload from ${store.table(table)} where ${hasSubject(store, subject)}`,
-        )
-      })
-      expect(JSON.stringify(plan)).toMatch(new RegExp(`holdfast_${table}_subject.*(<expr>=|Index Cond)`))
+      const searches = { subject: hasSubject(store, subject), saga: mayBeOfSagas(store, ['a', 'b']) }
+      for (const [index, where] of Object.entries(searches)) {
+        const plan = await store.transaction(async (tx) => {
+          if (kind === 'postgres') await tx.execute(sql`set local enable_seqscan = off`)
+          return tx.query(sql`${explain} select payload from ${store.table(table)} where ${where}`)
+        })
+        expect(JSON.stringify(plan)).toMatch(new RegExp(`holdfast_${table}_${index}.*(<expr>=|Index Cond)`))
+      }
     },
   )
+
+  it('finds the messages and step results of a saga in another database, whatever its id', async () => {
+    await using db = await freshHoldfast(kind)
+    const { store } = db.hf[INTERNALS]
+    const ids = ['order 4', 'order4', 'a~1', 'a~2', '~', 'zoë "z" \\ 50%', '🙂'.repeat(199), 'x'.repeat(250)]
+    const kept = ['order 46', 'a', 'x'.repeat(251)]
+    for (const [n, id] of [...ids, ...kept].entries()) {
+      const headers = JSON.stringify({ source: 'holdfast-saga', 'holdfast-saga': `${id}~1x` }, null, n % 2)
+      await db.query(sql`
+        insert into ${store.table('queue_message')}
+          (topic, partition_no, log_offset, message_id, payload, headers, published_at_ms, appended_at_ms)
+        values ('payments', 0, ${n}, ${id}, '{}', ${headers}, 1, 1)`)
+      await db.query(sql`
+        insert into ${store.table('idempotency_record')} (scope, id, phase, epoch, result, recorded_at_ms)
+        values (${`participant/${n % 3}`}, ${`${id}~1x`}, ${id}, 1, '1', 1)`)
+    }
+    for (const workId of ids) await erase(db.hf, { workId })
+    const left = await db.query<{ id: string }>(sql`
+      select message_id as id from ${store.table('queue_message')}
+      union all
+      select phase from ${store.table('idempotency_record')} where result = '1'`)
+    expect(left.map(({ id }) => id).sort()).toEqual([...kept, ...kept].sort())
+  })
 
   it('limits a key to the kinds that are named', async () => {
     await using db = await freshHoldfast(kind)

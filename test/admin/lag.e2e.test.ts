@@ -25,7 +25,7 @@ const once = { retry: { maxAttempts: 1 } }
 const fail = () => Promise.reject(new Error('the key is revoked'))
 const nothing = () => {}
 
-const guide = (name: string) => readFileSync(`${root}/docs/how-to/${name}.md`, 'utf8')
+const guide = (name: string) => readFileSync(`${root}/docs/production/${name}.md`, 'utf8')
 const [, COMMAND = ''] = /^npx holdfast (status --max-lag.*)$/m.exec(guide('run-in-production')) ?? []
 const [, GAUGE, LIMIT] = /`max by \(.*?\) \((\w*lag\w*)\) > (\d+)`/.exec(guide('metrics-and-traces')) ?? []
 

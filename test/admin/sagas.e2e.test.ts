@@ -1,3 +1,5 @@
+import { defineSagaReplies } from 'holdfast'
+import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
 import { freshStore, storeKinds } from '#support/stores'
@@ -5,9 +7,7 @@ import { until } from '#support/wait'
 import { runAction } from '../../src/admin/actions/actions.ts'
 import { createContext } from '../../src/admin/paging/reader.ts'
 import { deliverReply, replyAddressOf, replyMessage } from '../../src/work/saga/message-step.ts'
-import { saga } from '../work/engine.ts'
-import { commands, replies } from '../work/parts.ts'
-import { startRunner } from '../work/stores.ts'
+import { type Hf, startWorker } from '../work/stores.ts'
 import { adminOf } from './on-store.ts'
 import { ANN, addDeadLetter, exactly, finish, hideCard, run } from './scene.ts'
 
@@ -15,13 +15,16 @@ const HOUR_MS = 3_600_000
 const SECRET = { card: 'secret' }
 const fail = () => Promise.reject(new Error('the gate is closed'))
 
+const commandTopic = (hf: Hf, name: string) =>
+  hf.topic(name, { events: { cook: v.number(), notify: v.number() }, key: () => 'key' })
+
 describe.each(storeKinds)('operations on sagas on %s', (kind) => {
   it('report why each saga waits, including sagas that retry in memory', async () => {
     await using opened = await freshStore(kind)
-    const { store } = opened
+    const { hf, store } = opened
     const operations = adminOf(store, { redact: hideCard })
-    const child = saga('part', (s) => s.receive('never'))
-    const order = saga('order', async (s, input: object) => {
+    const child = hf.saga('part', (s) => s.receive('never'))
+    const order = hf.saga('order', async (s, input: object) => {
       await s.step('hold', () => input)
       if (s.sagaId === 'timer') await s.sleep('rest', HOUR_MS)
       if (s.sagaId === 'child') await s.child('part', child, undefined)
@@ -32,16 +35,16 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
         })
       return s.receive('paid')
     })
-    for (const id of ['timer', 'signal', 'child', 'retry-later']) await order.start(store, SECRET, { id })
+    for (const id of ['timer', 'signal', 'child', 'retry-later']) await order.start(hf, SECRET, { id })
     expect((await operations.overview()).warnings).toMatchObject([{ kind: 'work' }])
-    const parking = await startRunner(store, [order, child])
+    const parking = await startWorker(hf, [order, child])
     const groups = async () =>
       (await operations.workGroups())?.groups.map((g) => `${g.name} ${g.state} ${g.count.value}`)
     const waiting = ['order waiting 3', 'part waiting 1']
     await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 1', ...waiting])
     await parking.stop()
-    await using _runner = await startRunner(store, [order, child], { parkDelayMs: HOUR_MS / 2 })
-    await order.start(store, SECRET, { id: 'retry' })
+    await using _worker = await startWorker(hf, [order, child], { parkDelayMs: HOUR_MS / 2 })
+    await order.start(hf, SECRET, { id: 'retry' })
     await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 2', ...waiting])
     const failing = {
       waitsFor: 'retry',
@@ -68,7 +71,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
         payload: SECRET,
       }),
     ).toEqual(['done'])
-    expect(await order.get(store, 'signal').result()).toEqual(SECRET)
+    expect(await order.get('signal').result()).toEqual(SECRET)
     expect(
       JSON.stringify([
         await operations.workItem('signal'),
@@ -80,21 +83,22 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       'done',
       'done',
     ])
-    await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
+    await expect(order.get('retry').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
   })
 
   it('report a reply as received even if the timeline is truncated and no longer shows its step', async () => {
     await using opened = await freshStore(kind)
-    const { store } = opened
+    const { hf, store } = opened
     const operations = adminOf(store)
-    const outbox = createOutbox(store)
-    const order = saga('order', async (s) => {
-      await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
+    const dishes = commandTopic(hf, 'dishes')
+    const answers = defineSagaReplies(hf, 'answers')
+    const order = hf.saga('order', async (s) => {
+      await s.message('cook', dishes, 'cook', 1, { reply: { on: answers } })
       await s.receive('paid')
       for (let i = 0; i < 501; i++) await s.sleep(`pause ${i}`, 0)
     })
-    await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
-    const handle = await order.start(store, undefined, { id: 'o' })
+    await using _worker = await startWorker(hf, [order], { parkDelayMs: 50 })
+    const handle = await order.start(hf, undefined, { id: 'o' })
     await expect
       .poll(() => operations.workItem('o'), { timeout: 20_000 })
       .toMatchObject({ waitsFor: 'reply', why: 'It is waiting for the reply to "cook"', awaitedSignals: [] })
@@ -112,16 +116,24 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     'report the dead-lettered command or reply of a waiting step (%#)',
     async (id) => {
       await using opened = await freshStore(kind)
-      const { store } = opened
+      const { hf, store } = opened
       const operations = adminOf(store)
       const outbox = createOutbox(store)
-      const order = saga('order', async (s) => {
-        await s.message('notify', commands(outbox, 'answers'), 'notify', 1)
-        await s.message('cook', commands(outbox, 'dishes'), 'cook', 1, { reply: { on: replies() } })
+      const [dishes, notices] = [commandTopic(hf, 'dishes'), commandTopic(hf, 'answers')]
+      const answers = defineSagaReplies(hf, 'answers')
+      const order = hf.saga('order', async (s) => {
+        await s.message('notify', notices, 'notify', 1)
+        await s.message('cook', dishes, 'cook', 1, { reply: { on: answers } })
       })
       const broken = new Set(['dishes', 'answers'])
       await using broker = storeQueue(store)
-      const options = { broker, group: 'shop', retry: { maxAttempts: 1 }, log: { warn() {}, error() {} } }
+      const options = {
+        broker,
+        group: 'shop',
+        retry: { maxAttempts: 1 },
+        deadLetterPollIntervalMs: 50,
+        log: { warn() {}, error() {} },
+      }
       await using _kitchen = startConsumer(store, {
         ...options,
         topic: 'dishes',
@@ -135,9 +147,8 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
         topic: 'answers',
         handler: (tx, message) => (broken.has('answers') ? fail() : deliverReply(tx, message)),
       })
-      await using _relay = outbox.relay({ broker })
-      await using _runner = await startRunner(store, [order], { parkDelayMs: 50 })
-      const handle = await order.start(store, undefined, { id })
+      await using _worker = await startWorker(hf, [order], { parkDelayMs: 50 })
+      const handle = await order.start(hf, undefined, { id })
       // This dead letter and that of "notify" have the command's key, but the saga does not wait for them.
       await addDeadLetter(store, 'key')
       await until(async () => (await operations.deadLetters())?.total.value === 3)
@@ -164,9 +175,9 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     const operations = adminOf(opened.store)
     // The length limit of the error message falls inside a surrogate pair.
     const error = Object.assign(new Error(`no "soup"${'🍜'.repeat(3_000)}`), { reason: 'secret' })
-    const order = saga('order', () => Promise.reject(error))
-    await using _runner = await startRunner(opened.store, [order])
-    await expect((await order.start(opened.store, undefined, { id: 'o' })).result()).rejects.toThrow()
+    const order = opened.hf.saga('order', () => Promise.reject(error))
+    await using _worker = await startWorker(opened.hf, [order])
+    await expect((await order.start(opened.hf, undefined, { id: 'o' })).result()).rejects.toThrow()
     for (const [search, count] of [
       ['message', 0],
       ['secret', 0],
@@ -177,18 +188,18 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
 
   it('skip sagas and steps that became stuck after the plan was made', async () => {
     await using opened = await freshStore(kind)
-    const { store } = opened
+    const { hf, store } = opened
     const operations = adminOf(store)
-    const order = saga('order', async (s) => {
+    const order = hf.saga('order', async (s) => {
       await s.receive('go')
       const paid = await s.pivot('pay', () => 7)
       for (const step of ['pack', 'ship']) await paid.step(step, fail, { retry: { maxAttempts: 1 } })
     })
-    await using _runner = await startRunner(store, [order])
+    await using _worker = await startWorker(hf, [order])
     const stuck = (id: string, step: string) =>
       until(async () => (await operations.workItem(id))?.why.startsWith(`Step "${step}" failed`))
-    const old = await order.start(store, undefined, { id: 'old' })
-    await (await order.start(store, undefined, { id: 'new' })).signal('go')
+    const old = await order.start(hf, undefined, { id: 'old' })
+    await (await order.start(hf, undefined, { id: 'new' })).signal('go')
     await stuck('new', 'pack')
     expect(await operations.workItem('new')).toMatchObject({
       actions: ['work.retry', 'work.skip', 'work.compensate', 'work.abandon'],
@@ -227,9 +238,9 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
 
   it('reject a bulk action without changing anything if more sagas match than maxItems allows', async () => {
     await using opened = await freshStore(kind)
-    const { store } = opened
-    const order = saga('order', async () => {})
-    for (const id of ['a', 'b', 'c']) await order.start(store, undefined, { id })
+    const { hf, store } = opened
+    const order = hf.saga('order', async () => {})
+    for (const id of ['a', 'b', 'c']) await order.start(hf, undefined, { id })
     const cancel = (maxItems: number) =>
       runAction(
         createContext(store, { statementTimeoutMs: 30_000 }),
@@ -244,12 +255,12 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
 
 it('reports a saga without a delay as queued, even if the database clock advances during its insert', async () => {
   await using opened = await freshStore('postgres')
-  const { store } = opened
+  const { hf, store } = opened
   await store.execute(`create function public.clock_timestamp() returns timestamptz language sql
     as 'select pg_catalog.clock_timestamp() from pg_sleep(0.002)'`)
-  await store.transaction(async (tx) => {
+  await hf.transaction(async (tx) => {
     await tx.execute('set local search_path = public, pg_catalog')
-    await saga('order', async () => {}).start(tx, undefined)
+    await hf.saga('order', async () => {}).start(tx, undefined)
   })
   expect((await adminOf(store).workGroups())?.groups).toMatchObject([{ state: 'queued' }])
 })

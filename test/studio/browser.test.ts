@@ -11,7 +11,7 @@ import { twoPhaseOn } from '#support/on-store'
 import { startPostgres } from '#support/postgres-server'
 import { freshStore } from '#support/stores'
 import { DISTANT_CRON } from '#support/time/distant-cron'
-import { type BadNight, startBadNight } from '../../scripts/studio/bad-night.ts'
+import { type BadNight, startBadNight } from '../../examples/studio/bad-night.ts'
 import { createAdmin, createStudio } from '../../src/api/admin.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
 import { deferred } from '../../src/core/time/deferred.ts'
@@ -19,7 +19,6 @@ import { sql } from '../../src/store/sql/sql.ts'
 import type { StudioOptions } from '../../src/studio/options.ts'
 import { type OnStores, studio } from '../admin/on-store.ts'
 import { install } from '../integrations/libraries/install.ts'
-import { saga } from '../work/engine.ts'
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
 import { failInPrisma } from './fail-in-prisma.ts'
@@ -227,7 +226,7 @@ describe('the views of the studio', () => {
     await open('work')
     await page.getByLabel('Select refund-1').check()
     await page.getByLabel('Filter by id').fill('dra')
-    await saga('hostile', async (_, _input: string) => {}).start(night.store, html, { id: html })
+    await night.hf.saga('hostile', async (_, _input: string) => {}).start(night.hf, html, { id: html })
     await see(html)
     await page.keyboard.type('ft')
     expect(await page.getByLabel('Filter by id').inputValue()).toBe('draft')

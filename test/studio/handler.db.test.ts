@@ -13,10 +13,8 @@ import type { Store } from '../../src/store/store.ts'
 import type { StudioOptions } from '../../src/studio/options.ts'
 import { ACTIONS, READS } from '../../src/studio/protocol.ts'
 import { type OnStores, studio } from '../admin/on-store.ts'
-import { saga } from '../work/engine.ts'
 import { type HeaderValues, listen, proxyTo, readUrl, send } from './http.ts'
 
-const order = saga('order', async (_, _input: { card: string }) => {})
 const CANCEL = { action: 'work.cancel', filter: { ids: ['order-1'] } }
 const ADA = { 'x-user': 'ada' }
 const PATH = '/ops/holdfast'
@@ -25,7 +23,8 @@ let store: Store
 beforeEach(async () => {
   const fresh = await freshStore('sqlite')
   store = fresh.store
-  await order.start(store, { card: 'secret-card' }, { id: 'order-1' })
+  const order = fresh.hf.saga('order', async (_, _input: { card: string }) => {})
+  await order.start(fresh.hf, { card: 'secret-card' }, { id: 'order-1' })
   return () => fresh[Symbol.asyncDispose]()
 })
 

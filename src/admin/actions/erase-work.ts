@@ -1,22 +1,20 @@
 /** Erases work items, and the copies of their data: in children, parents, barriers, results of `once`, messages and the audit log. */
 
 import { shellOption } from '../../core/text/shell-word.ts'
-import { COMPENSATED_MARK } from '../../participant/result-encoding.ts'
-import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
 import { eraseResultsOfWork, findResultsOfWork } from '../../primitives/idempotency/results-of-work.ts'
-import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { currentState } from '../../work/rows/current-state.ts'
 import { REFUSED_START_PREFIX } from '../../work/rows/refused-start.ts'
 import { hasAncestor } from '../../work/rows/removal.ts'
-import { ERASED_REASON, parseIdentity } from '../../work/rows/rows.ts'
+import { ERASED_REASON } from '../../work/rows/rows.ts'
 import { endOfChild } from '../../work/rows/signals.ts'
-import { MESSAGE_HEADERS } from '../../work/saga/message-step.ts'
+import { WORK_STATES } from '../../work/rows/states.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
 import type { Caller } from './erase-caller.ts'
-import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
+import { eraseMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
+import { barriersOf, eraseBarriers, messagesOf } from './erase-saga-copies.ts'
 import type { Item } from './items.ts'
 
 interface Found extends Record<'parent_id' | 'obstacle', string | null> {
@@ -38,7 +36,6 @@ interface SelectedWork {
 const ITEM_PREFIX = 'work '
 /** Replaces the incarnation if the item itself is not in this database. */
 const ABSENT = 'absent'
-const IDS_PER_SEARCH = 200
 
 export async function selectWork(
   tx: Transaction,
@@ -124,11 +121,12 @@ async function describeKeyless(tx: Transaction): Promise<string[]> {
   const requested = await tx.query<{ name: string }>(
     sql`select distinct name from ${table('work_request')} order by name`,
   )
-  // A rejected start never completes, so the index of states skips most rows.
+  // A rejected start has no delay, never waits and never completes, so the index of states skips most rows.
+  const states = WORK_STATES.filter((state) => !['scheduled', 'waiting', 'completed'].includes(state))
   const refused = await tx.query<{ name: string }>(sql`
     select distinct name
     from ${table('work')}
-    where (state < 'completed' or state > 'completed')
+    where state in (${sql.raw(states.map((state) => `'${state}'`).join(', '))})
       and input like ${`${REFUSED_START_PREFIX}%`}
     order by name`)
   return [
@@ -269,7 +267,6 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
     work.map((item) => Number(item.incarnation)),
   )
   const audits = among(tx, 'id', await auditsOf(tx, ids))
-  const barriers = among(tx, 'id', await barriersOf(tx, ids))
   const statements = [
     sql`update ${table('work')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
     sql`
@@ -308,14 +305,10 @@ export async function eraseWork(tx: Transaction, items: readonly Item[]): Promis
                 and substr(${id}, length(${id}) - length(step)) = '/' || step`,
           ],
     ),
-    sql`
-      update ${table('idempotency_record')}
-      set result = ${ERASED_RESULT}
-      where ${HAS_STEP_RESULT}
-        and ${barriers}`,
     sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
   ]
   for (const statement of statements) await tx.execute(statement)
+  await eraseBarriers(tx, ids)
   await eraseResultsOfWork(tx, ids)
   await eraseMessages(
     tx,
@@ -349,35 +342,6 @@ function readWork(tx: Transaction, where: Sql, lineage: Caller['lineage'] = []):
     where ${where}`)
 }
 
-/** Finds the commands and replies of all incarnations of these items. */
-async function messagesOf(tx: Transaction, ids: readonly string[]): Promise<StoredMessage[]> {
-  const found: StoredMessage[] = []
-  for (let i = 0; i < ids.length; i += IDS_PER_SEARCH) {
-    const some = ids.slice(i, i + IDS_PER_SEARCH)
-    const texts = some.map((id) => `${JSON.stringify(id).slice(0, -1)}~`)
-    const messages = await findMessages(
-      tx,
-      sql`${contains('headers', [MESSAGE_HEADERS.saga])} and ${contains('headers', texts)}`,
-    )
-    found.push(...messages.filter(({ workId }) => some.includes(workId ?? '')))
-  }
-  return found
-}
-
-const HAS_STEP_RESULT = sql`
-  scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
-
-async function barriersOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
-  const rows = await tx.query<{ id: string }>(
-    replanned(sql`
-    select distinct id
-    from ${tx.store.table('idempotency_record')}
-    where ${HAS_STEP_RESULT}
-      and ${contains('id', ids)}`),
-  )
-  return rows.map(({ id }) => id).filter((caller) => ids.includes(parseIdentity(caller)?.id ?? caller))
-}
-
 /** Finds the entries with a signal or a result that an operator has sent to one of these items. */
 async function auditsOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
   const rows = await tx.query<{ id: string; results: string; selection: string | null }>(
@@ -396,16 +360,4 @@ export function isOfKinds(tx: Transaction, column: string, { name }: EraseFilter
 
 function among(tx: Transaction, column: string, values: readonly string[]): Sql {
   return tx.store.dialect.isOneOf(sql.ident(column), 'text', values)
-}
-
-/**
- * Returns an SQL condition that `column` contains one of `texts`. It can have false positives, so the caller
- * must check each row. Its text varies with the number of `texts`, so the statement must be `replanned`.
- */
-function contains(column: string, texts: readonly string[]): Sql {
-  const patterns = texts.map((text) => `%${text.replace(/[\\%]/g, '_')}%`)
-  return sql`(${sql.join(
-    patterns.map((pattern) => sql`${sql.ident(column)} like ${pattern}`),
-    ' or ',
-  )})`
 }

@@ -1,3 +1,4 @@
+import { chainOf, parseError } from '../../core/error-record.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -36,6 +37,18 @@ export async function findWork(
       throw new HoldfastError('WORK_NOT_FOUND', { id })
     return item
   })
+}
+
+/** If the item waits for a step that its service lacks, returns that service's message. */
+export async function findMissingStep(store: Store, id: string): Promise<string | undefined> {
+  const [call] = await store.read<{ failure: string }>(sql`
+    select failure
+    from ${store.table('work_call')}
+    where incarnation = (select incarnation from ${store.table('work')} where id = ${id})
+      and attempts > 0
+      and lacks_handler = 1
+    limit 1`)
+  return call && chainOf(parseError(call.failure)).find(({ code }) => code === 'HANDLER_MISSING')?.message
 }
 
 /** Sends a signal from outside the application. Returns false if the saga can no longer receive it. */

@@ -47,7 +47,7 @@ export async function previewCancel(store: Store, items: Item[]): Promise<Omit<S
     const subject = waiting === item ? 'waits' : `its child ${waiting.id} waits`
     warnings.push(
       `${item.id}: ${subject} for matching code, so nothing is compensated until a worker has that code; ` +
-        'see "A saga waits for matching code" in docs/how-to/troubleshooting.md',
+        'see "A saga waits for matching code" in docs/failures/troubleshooting.md',
     )
   }
   return { items, warnings }

@@ -24,12 +24,14 @@ export function describeLimits({ limits }: WorkerView): string[] {
   const {
     concurrency = Infinity,
     concurrencyPerKey,
+    ordered,
     concurrencyPerWorker = Infinity,
     rate,
     ratePerKey,
   } = limits
   return [
     concurrency < Infinity && `${concurrency} at once`,
+    ordered === true && 'ordered by key',
     concurrencyPerKey !== undefined &&
       (concurrencyPerKey === 'varies' ? 'concurrency varies by key' : `${concurrencyPerKey} per key`),
     concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,

@@ -22,6 +22,8 @@ export interface WorkSelection extends TextFilter {
    * The result of the definition's `key`, `uniqueKey` or `debounce.key`. Default: any.
    */
   readonly key?: string
+  /** The id of a saga, whose direct children are selected. Default: any. */
+  readonly parent?: string
   /** The current state. Default: any. */
   readonly state?: WorkState
   /** The event for which the item waits. Default: any. */
@@ -88,6 +90,8 @@ export interface WorkSummary {
   readonly endedAtMs: number | null
   readonly dueAtMs: number | null
   readonly parentId: string | null
+  /** If an ordered job waits for others, the id of the first unfinished job of its key. Otherwise null. */
+  readonly behindId: string | null
   readonly cancelRequested: boolean
   /** The `FailureGroup.cause` of the item if it is stuck or has failed unexpectedly, otherwise null. */
   readonly cause: string | null
@@ -118,6 +122,8 @@ export interface WorkDetailsView extends WorkSummary {
   readonly latestAttempts: readonly AttemptView[]
   /** The actions that an operator can take in the item's current state, most useful first. */
   readonly actions: readonly WorkAction[]
+  /** The number of the saga's direct children, by name and state. */
+  readonly children: readonly WorkGroup[]
   /** The names of the signals for which the item waits. */
   readonly awaitedSignals: readonly string[]
   /** Dead letters that keep a step waiting: the step's command or its reply. Covers only this store. */

@@ -57,6 +57,7 @@ export interface WorkerView {
    */
   readonly limits: {
     readonly concurrency?: number
+    readonly ordered?: boolean
     readonly concurrencyPerKey?: number | 'varies'
     readonly concurrencyPerWorker?: number
     readonly rate?: { readonly limit: number; readonly perMs: number }

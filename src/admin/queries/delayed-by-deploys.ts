@@ -56,7 +56,7 @@ async function findMismatched(reader: BoundedReader): Promise<Delay[]> {
     advice: `finish the deploy or roll it back, and the work resumes automatically${
       waitsOf(waits)[0]?.isInputRefused
         ? '; or retry the work, which runs it with its stored input'
-        : `; if nothing was deployed, ${NOT_DETERMINISTIC}, and docs/how-to/troubleshooting.md explains how to finish such a saga`
+        : `; if nothing was deployed, ${NOT_DETERMINISTIC}, and docs/failures/troubleshooting.md explains how to finish such a saga`
     }`,
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
   }))

@@ -11,6 +11,7 @@ import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '..
 import { readJournal } from '../paging/journals.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
+import { countWork } from './work-list.ts'
 import { beginOfAttempt, summarizeWork, waitsOf } from './work-summaries.ts'
 import { type Call, failuresOf, toAttemptView, toTimeline } from './work-timeline.ts'
 
@@ -76,6 +77,7 @@ export async function readWorkDetails(reader: BoundedReader, given: string): Pro
     ...summary,
     error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,
     actions: actionsOf(summary, row, tree, awaitedSignals),
+    children: summary.type === 'saga' ? await countWork(reader, { parent: id }) : [],
     awaitedSignals,
     deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
     input: content('input', row.input),

@@ -194,7 +194,7 @@ function isListed(reader: BoundedReader, filter: WorkSelection): Sql {
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and a partial `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { ids, name, types, key, state, cause, needsRepair, waitsFor, search, match }: WorkSelection,
+  { ids, name, types, key, parent, state, cause, needsRepair, waitsFor, search, match }: WorkSelection,
   states?: readonly WorkState[],
 ): Sql {
   return allOf(
@@ -202,6 +202,7 @@ export function isSelected(
     name !== undefined && sql`name = ${name}`,
     types && store.dialect.isOneOf(TYPE, 'text', types),
     key !== undefined && sql`(${sql.join(rangesOfKey(key), ' or ')})`,
+    parent !== undefined && sql`parent_id = ${parent} and parent_id > ''`,
     search !== undefined && match === 'exact' && sql`(${sql.join(rangesOfText(search), ' or ')})`,
     state && sql`${currentState(store)} = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
@@ -244,7 +245,9 @@ export async function scanWork(
   if (search !== undefined && match === 'exact') return { ...scan, ranges: exact }
   return {
     ...scan,
-    ranges: (ids === undefined ? await findRanges(reader, fields, states) : undefined) ?? [selected],
+    ranges: ((ids ?? fields.parent) === undefined ? await findRanges(reader, fields, states) : undefined) ?? [
+      selected,
+    ],
     search:
       search === undefined
         ? undefined

@@ -11,6 +11,7 @@ import { canRun, isKindPaused } from '../../work/rows/can-run.ts'
 import { currentState, currentWait } from '../../work/rows/current-state.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../work/rows/failed-attempts.ts'
 import { leaseOf, liveRunnersFrom } from '../../work/rows/holders.ts'
+import { FIRST_IN_LINE, lineOf } from '../../work/rows/ordered.ts'
 import { STAGE } from '../../work/rows/rows.ts'
 import { isCancelRequested } from '../../work/rows/signals.ts'
 import { hasEnded, type Wait } from '../../work/rows/states.ts'
@@ -26,6 +27,7 @@ interface SummaryRow
       | 'kind'
       | 'work_key'
       | 'parent_id'
+      | 'behind_id'
       | 'reason'
       | 'cause'
       | 'waits'
@@ -89,6 +91,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
       where c.incarnation = s.incarnation
         and c.error = ${SKIPPED}
     )`
+  const firstOfKey = sql`select nullif(q.id, s.id) from ${lineOf(store, sql`s.name`, sql`s.work_key`)} ${FIRST_IN_LINE}`
   const rows = await store.read<SummaryRow>(sql`
     select
       id, name, kind,
@@ -99,6 +102,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
       due_at_ms, held_epoch, started_at_ms, claimed_at_ms, ended_at_ms,
       (${failedAttempts}) as failed_attempts,
       (${limitsOfKind}) as limits,
+      case when s.is_behind = 1 and s.ended_at_ms is null then (${firstOfKey}) end as behind_id,
       case when ${canRun(store)} then 1 else 0 end as can_run,
       case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
       case when ${isKindPaused(store, sql`s.name`)} then 1 else 0 end as is_paused,
@@ -131,6 +135,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
       endedAtMs: numberOrNull(row.ended_at_ms),
       dueAtMs,
       parentId: row.parent_id,
+      behindId: row.behind_id,
       cancelRequested: Number(row.is_cancelled) === 1,
     }
   })
@@ -162,7 +167,7 @@ const WAIT_PHRASES: Readonly<Record<WorkWait, (name: string) => string>> = {
   retry: (step) => `the retry of "${step}"`,
   reply: (step) => `the reply to "${step}"`,
   signal: (name) => `signal "${name}"`,
-  child: (id) => `saga "${id}"`,
+  child: (id) => `child "${id}"`,
   timer: (step) => `sleep "${step}"`,
 }
 
@@ -251,7 +256,13 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
       : `; either a deploy has changed the code, or ${NOT_DETERMINISTIC}`
     return `it is waiting for ${describeWaits(row.waits)}${causes}`
   }
-  const absent = `it is waiting for a worker or a drain that includes the ${type} "${name}"`
+  const until =
+    dueAtMs !== null && dueAtMs > nowMs && failure !== null
+      ? `until ${new Date(dueAtMs).toISOString()}, and then `
+      : ''
+  const absent = `it is waiting ${until}for a worker or a drain that includes the ${type} "${name}"`
+  if (row.behind_id !== null && row.held_epoch === null)
+    return `it is waiting for the job "${row.behind_id}", which is the first of its key`
   if (failure !== null) return `${failure}; ${runner === null ? absent : 'it is being retried'}`
   return runner === null ? absent : explainWait(row, NOUNS[type], dueAtMs, nowMs)
 }
@@ -270,7 +281,7 @@ function explainWait(row: SummaryRow, noun: string, dueAtMs: number | null, nowM
   if (dueAtMs === null && waits !== '') return `it is waiting for ${waits}`
   if (dueAtMs !== null && dueAtMs > nowMs)
     return `it is waiting until ${new Date(dueAtMs).toISOString()}${waits && `: ${waits}`}`
-  if (Number(row.can_run) === 0)
+  if (dueAtMs !== null && Number(row.can_run) === 0)
     return `it is waiting for an earlier ${noun} with the same debounce key to finish`
   if (crashes >= SUSPECT_CRASHES)
     return `${suspicion}, so it waits until a worker is running less work that is also suspected`

@@ -3,6 +3,7 @@ import { parseJsonOr } from '../../core/validation/json.ts'
 import { decodeStepState } from '../../participant/result-encoding.ts'
 import { forwardOf, STEP_PHASES, type StepPhase } from '../../participant/step.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
 import { parseIdentity } from '../../work/rows/rows.ts'
 import type { RecordedStep } from '../model.ts'
 import { redactText } from '../paging/content.ts'
@@ -27,7 +28,9 @@ export async function findRecordedSteps(
   reader: BoundedReader,
   sagaId: string,
 ): Promise<{ steps: RecordedStep[]; hasMore: boolean }> {
-  const scopes = await readScopes(reader)
+  const scopes = (await reader.store.read<{ found: string }>(participantScopes(reader.store))).map(
+    ({ found }) => found,
+  )
   let found = await readRowsOfSaga(reader, scopes, sagaId)
   const withoutSuffix = parseIdentity(sagaId)?.id
   if (found.rows.length === 0 && withoutSuffix) found = await readRowsOfSaga(reader, scopes, withoutSuffix)
@@ -37,10 +40,10 @@ export async function findRecordedSteps(
 }
 
 /**
- * Lists the participants' scopes, with one index lookup for each. `participant0` ends the range, because `0`
+ * Selects the participants' scopes as `found`, with one index lookup for each. `participant0` ends the range, because `0`
  * follows `/` in byte order.
  */
-async function readScopes({ store }: BoundedReader): Promise<string[]> {
+export function participantScopes(store: Store): Sql {
   const next = (after: Sql) => sql`(
     select scope
     from ${store.table('idempotency_record')}
@@ -49,14 +52,13 @@ async function readScopes({ store }: BoundedReader): Promise<string[]> {
     order by scope
     limit 1
   )`
-  const rows = await store.read<{ found: string }>(sql`
+  return sql`
     with recursive walk (found) as (
       select ${next(sql`${SCOPE_PREFIX}`)}
       union all
       select ${next(sql`walk.found`)} from walk where found is not null
     )
-    select found from walk where found is not null`)
-  return rows.map(({ found }) => found)
+    select found from walk where found is not null`
 }
 
 /**

@@ -6,6 +6,8 @@ import { type Command, EXIT, hasFlag, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { ACCEPT_RISK, DRY_RUN, describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
 
+const BY_ID = 'those options belong to "holdfast jobs retry ID" and "holdfast sagas retry ID"'
+
 export const retryCommand: Command = {
   name: 'retry',
   summary: 'retry dead letters, and stuck or failed work',
@@ -59,6 +61,7 @@ export const retryCommand: Command = {
               ]
             : lines),
           ...[letters, work].flatMap(describeDetails),
+          ...(skipped.some(({ repeats, needs }) => repeats ?? needs) ? [BY_ID] : []),
         ],
         data: {
           deadLetters: letters.ids.length,

@@ -21,6 +21,7 @@ export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> 
   return {
     name: { type: 'string', value: 'NAME', summary: `filter by ${noun} name` },
     key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
+    parent: { type: 'string', value: 'ID', summary: 'only the direct children of the parent with this id' },
     state: { type: 'string', value: 'STATE', summary: `filter by state: ${WORK_STATES.join(', ')}` },
     cause: {
       type: 'string',
@@ -101,10 +102,13 @@ export async function checkSelectedIds(
 ): Promise<void> {
   const states = STATES_OF_ACTION[action]
   for (const { id, state } of await findSelected(store, action, filter, noun)) {
-    if (!states.includes(state))
-      throw new HoldfastError('WORK_STATE', {
-        reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}`,
-      })
+    if (states.includes(state)) continue
+    const command = noun === 'job' ? 'jobs abandon' : 'sagas compensate'
+    const advice =
+      action === 'work.cancel' && state === 'stuck' ? `; to end it, use "holdfast ${command}"` : ''
+    throw new HoldfastError('WORK_STATE', {
+      reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}${advice}`,
+    })
   }
 }
 
@@ -122,6 +126,7 @@ export function readBulkFilter(invocation: Invocation, noun: Noun): WorkSelectio
 export function readWorkFilter(invocation: Invocation, noun: Noun): WorkSelection {
   const name = textValue(invocation, 'name')
   const key = textValue(invocation, 'key')
+  const parent = textValue(invocation, 'parent')
   const state = textValue(invocation, 'state')
   const cause = textValue(invocation, 'cause')
   const olderThan = textValue(invocation, 'older-than')
@@ -131,6 +136,7 @@ export function readWorkFilter(invocation: Invocation, noun: Noun): WorkSelectio
     ...(invocation.positionals.length > 0 ? { ids: invocation.positionals } : { types: TYPES[noun] }),
     ...(name !== undefined && { name }),
     ...(key !== undefined && { key }),
+    ...(parent !== undefined && { parent }),
     ...(cause !== undefined && { cause }),
     ...(state !== undefined && { state: state as WorkState }),
     ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),

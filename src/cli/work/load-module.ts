@@ -22,7 +22,7 @@ export async function loadSagas(path: string, shard: string | undefined): Promis
   if (definitions.length === 0)
     throw usageError(
       `${path} exports no saga; if NestJS providers hold your sagas, call checkUpgrade in a script that starts no worker ` +
-        '(see docs/how-to/nestjs.md#check-an-upgrade)',
+        '(see docs/your-stack/nestjs.md#check-an-upgrade)',
     )
   return [...new Map(definitions.map((definition) => [definition.name, definition])).values()]
 }

@@ -2,6 +2,7 @@ import type { AttemptView, TimelineEntry, WorkDetailsView } from '../../admin/mo
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'
+import { printWorkCounts } from './list.ts'
 import { truncateToLine } from './one-line.ts'
 
 const MARKS: Readonly<Record<string, string>> = {
@@ -27,6 +28,7 @@ export function printWorkTimeline(item: WorkDetailsView): string[] {
     [item.type === 'saga' ? 'started' : 'created', new Date(item.startedAtMs).toISOString()],
     ...(item.endedAtMs === null ? [] : [['ended', `${new Date(item.endedAtMs).toISOString()}`]]),
     ...(item.parentId === null ? [] : [['child of', item.parentId]]),
+    ...(item.children.length === 0 ? [] : [['children', printWorkCounts(item.children, 'child')]]),
     ['input', truncateToLine(item.input?.text ?? '-', 70)],
     ...(item.progress === null ? [] : [['progress', truncateToLine(item.progress.text ?? '-', 70)]]),
     ...(item.output === null ? [] : [['output', truncateToLine(item.output.text ?? '-', 70)]]),

@@ -82,8 +82,8 @@ async function runBranches(
   if (!branch.isSameInput(call, inputHash)) return never()
   for (const key of Object.keys(branches)) assertName('branch', key)
   if (call.row === undefined) branch.signal.throwIfAborted()
-  if (call.row === undefined && run.env.dry) return never()
-  const row = call.row ?? run.put(branch.newRow(call, { inputHash }))
+  const row = call.row ?? run.effects.beginBranches(run, branch.newRow(call, { inputHash }))
+  if (row === undefined) return never()
   let decider = row.result === null ? undefined : (JSON.parse(row.result) as string)
   const parts = Object.entries(branches).map(([key, code]) => {
     const controller = linkSignals(branch.signal)

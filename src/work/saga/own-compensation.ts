@@ -17,14 +17,9 @@ const TIMEOUT_MS = 60_000
 
 export function registerOwnCompensation(run: WorkRun): void {
   const { row, env } = run
-  const { compensate } = env.definition.options
-  const undo = compensate || undefined
-  // A saga that was started before a deploy added the option may have nothing to undo.
-  if (!row.hasCompensation) return
-  const isMissing = compensate === undefined
-  // A request from SQL or Python that the definition has rejected has no valid input to pass.
-  if (!(undo || isMissing) || readRefusedStart(row.input) !== undefined) return
-  if (isMissing && env.dry) void awaitOption(run)
+  const undo = env.definition.options.compensate || undefined
+  const isMissing = lacksOption(run)
+  if (!isMissing && (undo === undefined || !hasStartToUndo(run))) return
   const work: TransactionFunction = (tx, context) =>
     callFunction(context, () => undo?.(applicationTx(tx), decodeResult(row.input) as never))
   run.replay.reversals.set('#compensate', {
@@ -40,6 +35,23 @@ export function registerOwnCompensation(run: WorkRun): void {
       return (await withRow(run, context, supervisor, undefined, work, finished)).row
     },
   })
+}
+
+/** Reports a missing option at once, whereas a worker only notices it when the saga has to compensate. */
+export function checkOwnCompensation(run: WorkRun): void {
+  if (lacksOption(run)) void awaitOption(run)
+}
+
+function lacksOption(run: WorkRun): boolean {
+  return run.env.definition.options.compensate === undefined && hasStartToUndo(run)
+}
+
+/**
+ * A saga that was started before a deploy added the option may have nothing to undo. And a request from SQL or Python
+ * that the definition has rejected has no valid input to pass.
+ */
+function hasStartToUndo({ row }: WorkRun): boolean {
+  return row.hasCompensation && readRefusedStart(row.input) === undefined
 }
 
 /** Leaves the saga to a worker whose code has the option. During a deploy, this worker may still have the old code. */

@@ -1,6 +1,6 @@
 import { callFunction } from '../attempts/application-function.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
-import type { ForwardOptions } from '../definition/definition.ts'
+import type { ForwardOptions } from '../definition/step-options.ts'
 import { never } from '../replay/active-calls.ts'
 import {
   type BranchPosition,
@@ -8,7 +8,6 @@ import {
   isDelivered,
   type PositionedCall,
 } from '../replay/branch-position.ts'
-import { confirmAll } from '../replay/compensate.ts'
 import { REPLAYED } from '../replay/event-queue.ts'
 import { commonSpec, perform } from '../replay/perform.ts'
 
@@ -31,7 +30,7 @@ export function callPivot(
     if (isDelivered(call)) return result
     // Wait for the end of the replay, so that every `s.tcc` has registered its confirmation.
     await run.replay.turn({ atMs: REPLAYED, signal })
-    return (await confirmAll(run)) ? result : never()
+    return (await run.effects.confirm(run)) ? result : never()
   }
   return branch.begin('pivot', name, pass, (result) =>
     Object.assign(contextOf(branch.afterPivot()), { result }),

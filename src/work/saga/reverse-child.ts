@@ -10,6 +10,7 @@ import { retryStatement } from '../replay/retry-statement.ts'
 import type { WorkRun } from '../replay/work-run.ts'
 import { insertDecision } from '../rows/call-statements.ts'
 import { IS_IN_FLIGHT } from '../rows/conditions.ts'
+import { withdrawFailedChildren } from '../rows/failed-children.ts'
 import { decodeOutputIfKept } from '../rows/job-result.ts'
 import { type CallRow, JOB_CALL } from '../rows/rows.ts'
 import { CANCEL, CHILD_STUCK, cancelChild, endOfChild } from '../rows/signals.ts'
@@ -141,5 +142,7 @@ async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void
       and incarnation = ${incarnation}
       and phase = 'completed'`)
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }
-  if (changed > 0) await insertDecision(tx, incarnation, JSON.stringify(cause))
+  if (changed === 0) return
+  await insertDecision(tx, incarnation, JSON.stringify(cause))
+  await withdrawFailedChildren(tx, id)
 }

@@ -1,7 +1,7 @@
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import { callFunction } from '../attempts/application-function.ts'
 import { laterContext } from '../attempts/single-attempt.ts'
-import type { TccStepOptions } from '../definition/definition.ts'
+import type { TccStepOptions } from '../definition/step-options.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { commonSpec, perform, wrapCompensation } from '../replay/perform.ts'
 

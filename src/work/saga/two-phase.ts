@@ -8,7 +8,7 @@ import { ISOLATION_LEVELS } from '../../store/transaction/transaction-options.ts
 import type { TwoPhase } from '../../two-phase/two-phase.ts'
 import { callFunction } from '../attempts/application-function.ts'
 import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
-import type { StepCoordinator, TwoPhaseStepOptions } from '../definition/definition.ts'
+import type { StepCoordinator, TwoPhaseStepOptions } from '../definition/step-options.ts'
 import type { BranchPosition } from '../replay/branch-position.ts'
 import { commonSpec, perform } from '../replay/perform.ts'
 

@@ -119,7 +119,7 @@ it('rejects a context that is not JSON, and keeps a saga whose context cannot be
 it('applies row-level security under a role that has only the grants from the tenants guide', async () => {
   const { url, hf: owner, effects } = await freshShop('postgres')
   const role = `tenant_${randomUUID().slice(0, 8)}`
-  const page = readFileSync(new URL('../../../docs/how-to/tenants.md', import.meta.url), 'utf8')
+  const page = readFileSync(new URL('../../../docs/your-stack/tenants.md', import.meta.url), 'utf8')
   const grants = (page.match(/^grant .*;$/gm) ?? []).map((grant) => grant.replace('app_tenant', role))
   const run = (statements: string[]) =>
     owner.transaction(async (tx) => {

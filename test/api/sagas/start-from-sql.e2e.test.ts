@@ -25,7 +25,7 @@ async function open() {
 
 it('starts one saga for each committed row of a trigger, with three workers', async () => {
   const { client, otherProcess } = await open()
-  const guide = readFileSync(new URL('../../../docs/how-to/start-from-sql.md', import.meta.url), 'utf8')
+  const guide = readFileSync(new URL('../../../docs/more-jobs/start-from-sql.md', import.meta.url), 'utf8')
   await client.query(/```sql\n(.*?)```/s.exec(guide)?.[1] ?? '')
   const seen: number[] = []
   const workers = [otherProcess(), otherProcess(), otherProcess()].map((hf) =>
@@ -139,7 +139,7 @@ it('erasing by key warns about rejected starts from SQL, which have no key, unti
 })
 
 it('holdfast_start needs exactly the permissions that the guide grants', async () => {
-  const guide = readFileSync(new URL('../../../docs/how-to/start-from-sql.md', import.meta.url), 'utf8')
+  const guide = readFileSync(new URL('../../../docs/more-jobs/start-from-sql.md', import.meta.url), 'utf8')
   const grants = guide.match(/^grant .*$/gm) ?? []
   await using fresh = await freshHoldfast('postgres')
   const role = `importer_${randomUUID().slice(0, 8)}`

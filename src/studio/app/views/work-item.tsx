@@ -31,8 +31,25 @@ export function WorkItemScreen({ id }: { id: string }) {
   )
 }
 
+/** Links to the saga's children in each state. */
+function Children({ item: { id, children } }: { item: WorkDetailsView }) {
+  return (
+    <>
+      {[...new Set(children.map(({ state }) => state))].map((state, index) => (
+        <span key={state}>
+          {index > 0 && ', '}
+          <a href={href('work', { parent: id, state })}>
+            {children.reduce((sum, group) => sum + (group.state === state ? group.count.value : 0), 0)}{' '}
+            {state}
+          </a>
+        </span>
+      ))}
+    </>
+  )
+}
+
 function Details({ item }: { item: WorkDetailsView }) {
-  const { id, waitsFor, parentId, actions, deadLetters } = item
+  const { id, waitsFor, parentId, behindId, actions, deadLetters } = item
   const noun = NOUNS[item.type]
   const [first] = item.latestAttempts
   // Hide replies here, because the timeline already shows them as the results of their calls.
@@ -54,6 +71,8 @@ function Details({ item }: { item: WorkDetailsView }) {
             Ended: item.endedAtMs && <Time atMs={item.endedAtMs} />,
             Duration: item.durationMs === null ? null : printAge(item.durationMs),
             Parent: parentId && <a href={href('work', { id: parentId })}>{parentId}</a>,
+            Children: item.children.length === 0 ? null : <Children item={item} />,
+            Behind: behindId && <a href={href('work', { id: behindId })}>{behindId}</a>,
             Cancellation: item.cancelRequested ? 'requested' : null,
           }}
         />

@@ -55,6 +55,7 @@ export function WorkList({
     'waitsFor',
     'name',
     'key',
+    'parent',
     'cause',
     'needsRepair',
     'olderThanMs',
@@ -91,7 +92,7 @@ export function WorkList({
           />
         )}
         <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
-        <Chips names={['needsRepair', 'cause', 'key']} />
+        <Chips names={['needsRepair', 'cause', 'key', 'parent']} />
       </div>
       <Loaded read={work}>
         {(page) => (
