@@ -7,7 +7,7 @@ import { holdfast } from 'holdfast'
 
 const [store, url = '', timeoutMs] = process.argv.slice(2)
 
-// The first `fetch` of a process can miss a TLS alert, and then uses up an attempt. See docs/reference/participants.md.
+// The first `fetch` of a process can miss a TLS alert, and then uses up an attempt. See docs/services/participants.md.
 const other = createServer((_, response) => response.setHeader('connection', 'close').end())
 await once(other.listen(0, '127.0.0.1'), 'listening')
 await fetch(`http://127.0.0.1:${(other.address() as AddressInfo).port}`)

@@ -12,6 +12,7 @@ import { overdueFrom } from '../../work/claim/overdue.ts'
 import { hasRate } from '../../work/claim/rates.ts'
 import type { ResolvedDefinition } from '../../work/definition/definition.ts'
 import { selectHeldWork } from '../../work/rows/holders.ts'
+import { marksOf } from '../../work/rows/ordered.ts'
 import { scopeOf } from '../../work/rows/rows.ts'
 import { type DeclaredSchedule, versionsFor } from '../../work/schedules/declared-schedules.ts'
 import { dueSchedulesFrom } from '../../work/schedules/schedule-rows.ts'
@@ -106,6 +107,7 @@ function dueItems(
   return [
     sql`select 1 from ${table('work_signal')} where unread_in = ${name}`,
     sql`select 1 from ${table('work_request')} where name = ${name}`,
+    sql`select 1 from ${marksOf(store, name)}`,
     sql`select 1 from ${dueSchedulesFrom(store, name, versionsFor(definition, schedules))}`,
     selectHeldWork(store, sql`1`, sql`name = ${name} and ended_at_ms is null`),
     ...selectClaimable(store, definition, SOON_MS),

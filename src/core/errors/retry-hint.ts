@@ -15,8 +15,8 @@ export interface RetryHints {
   readonly final?: boolean | undefined
   /** If true, the attempt does not count towards `maxAttempts`, because a service that it needs is down. */
   readonly isUnavailable?: boolean | undefined
-  /** The shortest delay before the next attempt, in milliseconds. It is capped at twelve hours. */
-  readonly retryAfterMs?: number | undefined
+  /** The shortest delay before the next attempt, in milliseconds, or the date at which it ends. */
+  readonly retryAfterMs?: number | Date | undefined
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Clock } from './clock.ts'
+import { type Clock, systemClock } from './clock.ts'
 
 /**
  * Exponential back-off: the delay starts at about `initialDelayMs` and doubles with each retry, up to
@@ -22,14 +22,19 @@ export function backoffMs(attempt: number, backoff: Backoff, clock: Pick<Clock, 
   return step / 2 + (step / 2) * clock.random()
 }
 
-/** The longest delay that a service can ask for: twelve hours. */
-export const RETRY_AFTER_MAX_MS = 43_200_000
+/** 100 years, like any other wait. Infinity could not be stored. */
+const RETRY_AFTER_MAX_MS = 3_155_760_000_000
 
 /**
  * Returns the delay that an error asks for in its `retryAfterMs`, or 0. This delay overrides a shorter
- * back-off, even if it exceeds `maxDelayMs`.
+ * back-off, even if it exceeds `maxDelayMs`. Errors are untyped, so the delay may also be text or a date.
  */
 export function askedDelayMs(error: unknown): number {
   const { retryAfterMs = Object(error).details?.retryAfterMs } = Object(error)
-  return typeof retryAfterMs === 'number' && retryAfterMs > 0 ? Math.min(retryAfterMs, RETRY_AFTER_MAX_MS) : 0
+  const isAmount = ['number', 'bigint', 'string'].includes(typeof retryAfterMs)
+  const ms =
+    retryAfterMs instanceof Date
+      ? retryAfterMs.getTime() - systemClock.now()
+      : Number(isAmount && retryAfterMs)
+  return ms > 0 ? Math.min(ms, RETRY_AFTER_MAX_MS) : 0
 }

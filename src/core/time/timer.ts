@@ -17,8 +17,11 @@ export function after(clock: Clock, ms: number, act: () => void, { idle = false 
   return { cancel: () => cancelled.abort() }
 }
 
+/** With a longer delay, `setTimeout` would fire at once. */
+const TIMEOUT_MAX_MS = 2 ** 31 - 1
+
 class TimerAlarm implements Alarm {
-  readonly #ms: number
+  #ms: number
   readonly #act: () => void
   readonly #idle: boolean
   #timer: NodeJS.Timeout | undefined
@@ -33,7 +36,9 @@ class TimerAlarm implements Alarm {
 
   arm(): void {
     if (this.#isCancelled) return
-    this.#timer = setTimeout(this.#act, this.#ms)
+    const ms = Math.min(this.#ms, TIMEOUT_MAX_MS)
+    this.#ms -= ms
+    this.#timer = setTimeout(this.#ms > 0 ? () => this.arm() : this.#act, ms)
     if (this.#idle) unref(this.#timer)
   }
 

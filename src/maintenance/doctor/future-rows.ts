@@ -127,6 +127,6 @@ function describeRows(
     CHECK,
     `rows from the future in ${table}: ${count}, for example ${examples.join(', ')}`,
     `${unless}a clock was ahead or the store's clock is behind; ` +
-      'correct the wrong clock, then see docs/explanation/wrong-clocks.md',
+      'correct the wrong clock, then see docs/failures/wrong-clocks.md',
   )
 }

@@ -1,5 +1,5 @@
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
-import { byIndex } from '../../store/sql/planner.ts'
+import { byIndex, unindexed } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
@@ -203,7 +203,7 @@ export async function takeRequest(store: Store, request: RequestId, signal: Abor
         update ${store.table('dead_letter')}
         set retry_requested = 0, attempts = attempts + 1
         where ${isUnchanged(request)}
-          and retry_requested = 1`),
+          and ${unindexed(sql`retry_requested = 1`)}`),
     { signal },
   )
   return changed === 1
@@ -242,5 +242,5 @@ export async function restoreRequest(tx: Transaction, request: RequestId): Promi
 
 /** Matches the dead letter, unless it has been overtaken since the request was read. */
 function isUnchanged({ id, isOvertaken }: RequestId): Sql {
-  return sql`id = ${id} and is_overtaken = ${Number(isOvertaken)}`
+  return sql`id = ${id} and ${unindexed(sql`is_overtaken = ${Number(isOvertaken)}`)}`
 }

@@ -205,8 +205,8 @@ export interface StoredKeyQueue {
   readonly last: string | number | bigint
   /** The time until the next attempt. Negative if the attempt is overdue. */
   readonly wait_ms: SqlValue
-  /** 1 if the delay comes from the last error's `retryAfterMs`, in which case it can exceed `maxDelayMs`. */
-  readonly is_asked: SqlValue
+  /** At least the last error's `retryAfterMs`, which can exceed `maxDelayMs`. 0 if the error has none. */
+  readonly asked_ms: SqlValue
 }
 
 /**
@@ -219,7 +219,7 @@ export function readKeyQueues(tx: Transaction, place: ParkingPlace): Promise<Sto
       key_queue,
       max(sequence) as last,
       max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms,
-      max(is_delay_asked) as is_asked
+      max(is_delay_asked) * (max(due_at_ms) - min(parked_at_ms)) as asked_ms
     from ${tx.store.table('inbox_parked')}
     where ${matchesPartition(place)}
     group by key_queue`)

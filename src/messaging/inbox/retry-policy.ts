@@ -7,7 +7,7 @@ import { type RetryOptions, retryOption } from '../../core/validation/retry-opti
  *
  * - If a handler throws or times out, the message is retried after a pause. The pause starts at
  *   `initialDelayMs` and doubles with each failure, up to `maxDelayMs`. Random jitter shortens it by up to
- *   half. If the error has a longer `retryAfterMs`, that delay is used instead, up to twelve hours.
+ *   half. If the error has a longer `retryAfterMs`, that delay is used instead.
  * - After `maxAttempts` failed attempts, the message becomes a dead letter. Later messages with its key then
  *   overtake it. To avoid that, the default policy retries for long enough to outlast an outage of several
  *   hours.

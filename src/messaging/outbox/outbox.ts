@@ -55,7 +55,7 @@ export class Outbox {
    * Guarantee: if the transaction commits, the broker receives the message at least once. If it rolls back,
    * the broker never receives the message.
    *
-   * See docs/reference/messages.md for the order of messages.
+   * See docs/essentials/events.md for the order of messages.
    * @throws PAYLOAD_INVALID with the path of each invalid field. The message is not added.
    */
   async publish(tx: Transaction, message: OutboundMessage): Promise<Published> {

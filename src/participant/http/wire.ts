@@ -1,4 +1,4 @@
-/** The HTTP headers, status codes and error bodies of a step call. See docs/reference/participants.md. */
+/** The HTTP headers, status codes and error bodies of a step call. See docs/services/participants.md. */
 
 import { errorText } from '../../core/errors/error-text.ts'
 import {

@@ -5,7 +5,7 @@
 import { restoreContext } from '../../core/context/carrier.ts'
 import { currentValues, runWithValues } from '../../core/diagnostics/async-variable.ts'
 import type { Store } from '../../store/store.ts'
-import { guardSources, runGuarded } from '../../store/transaction/guards.ts'
+import { guardSources, runGuarded } from '../../store/transaction/guards/guard-context.ts'
 import { runningStep } from './single-attempt.ts'
 
 interface Run {

@@ -11,7 +11,7 @@ import { underLease } from '../../primitives/callback/under-lease.ts'
 import type { HeldLease } from '../../primitives/lease/held-lease.ts'
 import type { Store, TransactionOptions } from '../../store/store.ts'
 import type { Guard } from '../../store/transaction/guard.ts'
-import { type GuardSource, runGuarded } from '../../store/transaction/guards.ts'
+import { type GuardSource, runGuarded } from '../../store/transaction/guards/guard-context.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Attempt } from './late-attempts.ts'
 import { isNotApplied, needsNewCode } from './retry-policy.ts'
@@ -124,8 +124,6 @@ export class RunningStep implements GuardSource {
     return receiptGuard(this.run, store, mode)
   }
 
-  guardLibrary(): undefined {}
-
   isOwnStore(store: Store): boolean {
     return store === this.run.env.store
   }
@@ -171,6 +169,7 @@ interface AttemptLimits {
     readonly env: {
       readonly store: Store
       readonly lease?: HeldLease | undefined
+      readonly definition: { readonly options: { readonly ordered?: boolean | undefined } }
     }
   }
 }

@@ -9,12 +9,13 @@
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import type { Statement } from '../../store/engine/engine.ts'
-import { asText, ownRoleBlock } from '../../store/engine/own-role-block.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
-import { compileSql } from '../../store/sql/sql.ts'
+import { switchToRole } from '../../store/sql/own-role.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, TransactionOptions } from '../../store/store.ts'
 import type { Guard } from '../../store/transaction/guard.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import { toStatement } from '../../store/transaction/to-statement.ts'
 import { type JournalWriter, staleEpochError } from '../journal/journal.ts'
 import {
   hasPrecondition,
@@ -52,18 +53,14 @@ export function receiptGuard(
     position: RECEIPT_PATH + randomUUID(),
   }
   let isWritten = false
-  const wasWritable: Statement = {
-    text: "select 1 as writable where current_setting('transaction_read_only') = 'off'",
-    values: [],
-    prepare: true,
+  const write: Statement = {
+    ...toStatement(store, receiptStatement(run, preconditions, receipt), undefined),
     onResult({ rows }) {
       isWritten = rows.length > 0
     },
   }
   return {
-    async prepare() {},
-    async begin() {},
-    check: async () => [insertReceipt(run, preconditions, receipt), wasWritable],
+    check: async () => [toStatement(store, switchToRole(store.schemaCheck.role), undefined), write],
     explain(error) {
       if (!isHoldfastError(error, 'STATEMENT_FAILED') || error.details.sqlState !== LOST_SQL_STATE)
         return error
@@ -79,37 +76,28 @@ export function receiptGuard(
   }
 }
 
-function insertReceipt(
+/** Returns a row if the receipt was written, which it is not in a read-only transaction. */
+function receiptStatement(
   { env: { store }, writer }: ReceivingRun,
   preconditions: readonly Precondition[],
   row: CallRow,
-): Statement {
+): Sql {
   const { id, incarnation } = writer.author
-  const tableOf = (name: string) => compileSql(store.table(name), store.dialect).text
-  const rows = preconditions.map((precondition) => {
-    const values = preconditionValues(precondition).map((value) =>
-      typeof value === 'string' ? asText(value) : String(value),
-    )
-    return `(${PRECONDITION.map(({ type }, i) => `cast(${values[i]} as ${type})`).join(', ')})`
-  })
-  const body = `
-    insert into ${tableOf('work_call')} (
-      incarnation, position, step, begin_order, began_at_ms, settled_at_ms, stage, kind, outcome,
-      ids_drawn, attempts, failures
-    )
+  const isIntact = sql`exists (
     select
-      s.incarnation, ${asText(row.position)}, '', 0, ${row.beganAtMs}, ${row.settledAtMs}, ${row.stage},
-      '${row.kind}', 'done', 0, 0, 0
-    from ${tableOf('work')} as s
-    where s.id = ${asText(id)}
-      and s.incarnation = ${incarnation}
+    from ${store.table('work')} as s
+    where s.id = ${id}
+      and s.incarnation = cast(${incarnation} as bigint)
       and not exists (
         select
-        from (values ${rows.join(', ')}) as p (${PRECONDITION.map(({ name }) => name).join(', ')})
-        where ${compileSql(hasPrecondition(store), store.dialect).text} is not true
-      );
-    if not found then
-      raise 'the store has lost earlier writes of this work' using errcode = '${LOST_SQL_STATE}';
-    end if;`
-  return ownRoleBlock(store.schemaCheck.role as string, '', body)
+        from ${store.dialect.rowsAs('p', PRECONDITION, preconditions.map(preconditionValues))}
+        where ${hasPrecondition(store)} is not true
+      )
+  )`
+  return sql`/*NO LOAD BALANCE*/
+    select 1 as written
+    where ${store.table('work_receipt')}(
+      ${isIntact}, cast(${incarnation} as bigint), ${row.position}, ${row.kind}, cast(${row.stage} as integer),
+      cast(${row.beganAtMs} as bigint), cast(${row.settledAtMs} as bigint)
+    )`
 }

@@ -3,6 +3,7 @@
  * clock, so these tests change the stored timestamps instead.
  */
 
+import type { SagaContext } from 'holdfast'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { createOutbox, storeQueue } from '#support/message-engines'
 import { startReplication } from '#support/on-store'
@@ -15,13 +16,11 @@ import { directBroker } from '../../../src/messaging/broker/direct/direct-broker
 import { sweep } from '../../../src/messaging/queue/retention.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { SagaContext } from '../../../src/work/definition/definition.ts'
 import { holdfast } from '../../cli/run.ts'
 import { relayAll } from '../../messaging/idle.ts'
 import { openSite, pulledBy, siteOf } from '../../replication/replica/world.ts'
 import { move, openWorld } from '../../two-phase/world.ts'
-import { saga } from '../../work/engine.ts'
-import { startRunner } from '../../work/stores.ts'
+import { type Hf, startWorker } from '../../work/stores.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -35,9 +34,11 @@ function advance({ clock }: Store, method: 'now' | 'monotonic', ms: number) {
 describe.each(inThisRun(storeKinds))('after correcting a clock that ran ahead, on %s', (kind) => {
   let opened: StoreAt
   let store: Store
+  let hf: Hf
   beforeEach(async () => {
     opened = await freshStore(kind)
     store = opened.store
+    hf = opened.hf
     return () => opened[Symbol.asyncDispose]()
   })
 
@@ -92,44 +93,42 @@ describe.each(inThisRun(storeKinds))('after correcting a clock that ran ahead, o
   })
 
   it('a schedule continues', async () => {
-    const tick = saga('tick', async () => {})
+    const tick = hf.saga('tick', async (_s, _at: Date) => {})
     await store.execute(
       `insert into holdfast_work_schedule (name, last_tick_ms, cron, timezone) values ('often', ${Date.now() + HOUR_MS}, '* * * * * *', 'UTC')`,
     )
-    await using _runner = await startRunner(store, [tick], {
-      schedules: [{ name: 'often', cron: '* * * * * *', definition: tick }],
-    })
+    await using _worker = await startWorker(hf, [hf.cron('often', '* * * * * *', tick)])
     await untilEnded(1)
   })
 
   it('a rate limit starts a new window', async () => {
-    const limited = saga('limited', async () => {}, { rate: { limit: 1, perMs: 1_000 } })
-    await using _runner = await startRunner(store, [limited])
-    await limited.start(store, undefined)
+    const limited = hf.saga('limited', async () => {}, { rate: { limit: 1, perMs: 1_000 } })
+    await using _worker = await startWorker(hf, [limited])
+    await limited.start(hf, undefined)
     await untilEnded(1)
     await misdate('work_rate_window', 'window_at_ms')
-    await limited.start(store, undefined)
+    await limited.start(hf, undefined)
     await untilEnded(2)
   })
 
   it('a saga without a start delay starts, and its sleep is not cut short', async () => {
-    const sleeper = saga('sleeper', (s: SagaContext) => s.sleep('rest', HOUR_MS / 2))
-    await sleeper.start(store, undefined, { priority: 1 })
-    await sleeper.start(store, undefined)
+    const sleeper = hf.saga('sleeper', (s: SagaContext) => s.sleep('rest', HOUR_MS / 2))
+    await sleeper.start(hf, undefined, { priority: 1 })
+    await sleeper.start(hf, undefined)
     await misdate('work', 'due_at_ms')
     await misdate('work', 'started_at_ms')
-    await using _runner = await startRunner(store, [sleeper])
+    await using _worker = await startWorker(hf, [sleeper])
     await until(async () => (await count(`work where begun = 1 and poll_at_ms > ${Date.now()}`)) === 2)
   })
 
   it('a runner retries a step when it sees the clock go back', async () => {
     const work = vi.fn().mockRejectedValueOnce(new Error('once'))
-    const retried = saga('retried', (s: SagaContext) =>
+    const retried = hf.saga('retried', (s: SagaContext) =>
       s.step('work', work, { retry: { initialDelayMs: 600_000, maxDelayMs: 600_000 } }),
     )
     // Use leases that are longer than the clock jump. Otherwise a takeover could wake the saga.
-    await using _runner = await startRunner(store, [retried], { ttlMs: HOUR_MS })
-    await retried.start(store, undefined)
+    await using _worker = await startWorker(hf, [retried], { ttlMs: HOUR_MS })
+    await retried.start(hf, undefined)
     await until(async () => (await count('work where begun = 1 and held_epoch is null')) === 1)
     for (const table of ['work', 'work_call']) await misdate(table, 'due_at_ms')
     await misdate('work', 'parked_at_ms')
