@@ -44,7 +44,7 @@ await start('stock')
 print(await third)
 
 await Promise.all(SERVICES.map(stop))
-console.log('\nRead next: docs/tutorial/microservices.md')
+console.log('\nRead next: docs/services/saga-tutorial.md')
 
 /** Gives each service a free port. */
 async function writeEnvFile(): Promise<void> {

@@ -19,8 +19,9 @@ import { sendThriftStep } from '../participant/thrift/call-thrift-step.ts'
 import { missingHandler } from '../participant/unanswered.ts'
 import type { Store } from '../store/store.ts'
 import type { AttemptContext } from '../work/attempts/single-attempt.ts'
-import type { ResolvedDefinition, SagaContext } from '../work/definition/definition.ts'
+import type { ResolvedDefinition } from '../work/definition/definition.ts'
 import type { SagaHooks } from '../work/definition/hooks.ts'
+import type { SagaContext } from '../work/definition/saga-context.ts'
 import { SERVICE_NAME } from './config.ts'
 import { endEventOf, resultsJson } from './end-event.ts'
 import type { Endpoint } from './endpoint.ts'
@@ -106,9 +107,7 @@ export function defineDeclaredTransaction<Tx>(
       const results: string[] = []
       for (const [index, step] of steps.entries()) {
         const name = `${index + 1}:${step.service}.${step.action}`
-        results.push(
-          asJson(await runStep(s, name, { ...step, isFirst: index === 0 }, endpoints.get(step.service))),
-        )
+        results.push(asJson(await runStep(s, name, { ...step, isFirst: index === 0 }, endpoints)))
       }
       return results
     },
@@ -153,14 +152,14 @@ function runStep<Tx>(
   s: SagaContext<Tx>,
   name: string,
   step: PlacedStep,
-  endpoint: Endpoint | undefined,
+  endpoints: ReadonlyMap<string, Endpoint>,
 ): Promise<unknown> {
   const phase =
     (phase: StepCall['phase']) =>
     ({ caller, step: id, epoch, signal, result }: AttemptContext & { readonly result?: unknown }) =>
       // A result is always text, so its presence shows that the step succeeded.
       callPhase(
-        endpoint,
+        endpoints,
         step,
         { saga: caller, step: id, phase, epoch, applied: result !== undefined },
         signal,
@@ -176,15 +175,19 @@ function runStep<Tx>(
 
 /** Returns the result as JSON text. */
 async function callPhase(
-  endpoint: Endpoint | undefined,
+  endpoints: ReadonlyMap<string, Endpoint>,
   { service, action, inputJson, isFirst }: PlacedStep,
   call: StepCall,
   signal: AbortSignal,
 ): Promise<string> {
   const subject = describeStepCall(call)
+  const endpoint = endpoints.get(service)
   // During a deploy, processes have different configurations, so the saga waits for a process that knows the
   // service.
-  if (endpoint === undefined) throw missingHandler(subject, `the configuration has no service "${service}"`)
+  if (endpoint === undefined) {
+    const known = [...endpoints.keys()].join(', ') || 'none'
+    throw missingHandler(subject, `the configuration has no service "${service}"; it has: ${known}`)
+  }
   const { steps, calls } = endpoint
   const isForward = call.phase === 'do' || call.phase === 'try'
   const answer = await steps.run({ signal, isFirst: isFirst && isForward }, () =>

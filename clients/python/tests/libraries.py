@@ -28,7 +28,8 @@ PLACES = ["once", *LENT]
 
 
 class Library:
-    def __init__(self, name, place, stack):
+    def __init__(self, name, place, stack, pool_size=1):
+        self.pool_size = pool_size
         self.name, self.place, self.stack = name, place, stack
         self.is_async = name in ASYNC
         self.is_sqlalchemy = name.endswith(("session", "core"))
@@ -42,7 +43,7 @@ class Library:
             async with AsyncExitStack() as resources:
                 self.connect = await self._open(resources)
                 await body()
-                if self.name != "sqlite3":
+                if self.stack.driver != "sqlite3":
                     busy = "datname = current_database() and state like 'idle in transaction%'"
                     assert self.stack.sql(f"select query from pg_stat_activity where {busy}") == []
 
@@ -147,13 +148,15 @@ class Library:
         place, name = self.stack.place, self.name
         if name == "django":
             resources.callback(connections.close_all)
-            return lambda: nullcontext(connections["psycopg"])
+            self.fence = connections[self.stack.driver]
+            return lambda: nullcontext(connections[self.stack.driver])
         if self.is_sqlalchemy:
             driver = "asyncpg" if self.is_async else "psycopg"
             url = sqlalchemy.make_url(place).set(drivername=f"postgresql+{driver}")
             create = create_async_engine if self.is_async else sqlalchemy.create_engine
-            engine = create(url, pool_size=1, max_overflow=0)
+            engine = create(url, pool_size=self.pool_size, max_overflow=0)
             resources.push_async_callback(lambda: settle(engine.dispose()))
+            self.fence = engine
             self.sessions = sqlalchemy.orm.sessionmaker(None if self.is_async else engine)
             if "core" in name:
                 return engine.connect
@@ -161,12 +164,15 @@ class Library:
                 return async_sessionmaker(engine, sync_session_class=self.sessions.class_)
             return self.sessions
         if name == "asyncpg":
-            return (
-                await resources.enter_async_context(asyncpg.create_pool(place, min_size=1, max_size=1))
-            ).acquire
+            pool = asyncpg.create_pool(place, min_size=1, max_size=self.pool_size)
+            self.fence = await resources.enter_async_context(pool)
+            return pool.acquire
         if name.endswith("psycopg"):
             kind = psycopg_pool.AsyncConnectionPool if self.is_async else psycopg_pool.ConnectionPool
-            return (await enter(resources, kind(place, min_size=1, open=False), self.is_async)).connection
+            self.fence = await enter(
+                resources, kind(place, min_size=self.pool_size, open=False), self.is_async
+            )
+            return self.fence.connection
         opened = (
             psycopg2.connect(place) if name == "psycopg2" else sqlite3.connect(place, check_same_thread=False)
         )

@@ -31,7 +31,7 @@ class Served:
         assert self.process.poll() is None, self.log.read_text()
 
     def client(self, kind=Client, host="127.0.0.1", **options):
-        return kind(host, self.port, **{"token": TOKEN, "timeout_ms": 60_000, **options})
+        return kind(host, self.port, **{"token": TOKEN, "timeout_ms": 60_000, "fence": False, **options})
 
     @contextmanager
     def paused(self):

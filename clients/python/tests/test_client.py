@@ -281,7 +281,7 @@ def test_a_forked_child_has_its_own_connections(client):
 
 def test_the_lock_of_a_killed_client_expires_and_its_token_is_stale(server, client):
     code = f"""import os; from holdfast_client.client import Client
-with Client("127.0.0.1", {server.port}, token={TOKEN!r}).lock("killed", ttl_ms=2000) as lock:
+with Client("127.0.0.1", {server.port}, token={TOKEN!r}, fence=False).lock("killed", ttl_ms=2000) as lock:
     print(lock.token, lock.holder, flush=True); os.kill(os.getpid(), 9)"""
     token, holder = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True

@@ -76,9 +76,15 @@ def usual_trips(proxy, call):
     return proxy.trips - before
 
 
-@on("plain-psycopg")
-def test_once_and_handlers_take_six_round_trips_with_their_write(stack, proxy):
+@pytest.mark.parametrize(
+    ("stack", "is_traced", "trips"),
+    [("plain-psycopg", False, 4), ("plain-psycopg", True, 6), ("plain-psycopg2", False, 6)],
+    indirect=["stack"],
+)
+def test_round_trips_of_once_and_handlers_with_their_write(stack, proxy, is_traced, trips):
     with stack.connect() as db:
+        if is_traced:
+            db.cursor_factory = type("Traced", (psycopg.Cursor,), {})
 
         def write(*_):
             db.cursor().execute(INSERT)
@@ -98,7 +104,7 @@ def test_once_and_handlers_take_six_round_trips_with_their_write(stack, proxy):
         service = Service("s", connect, token=UNAUTHENTICATED)
         service.on("t", "e")(write)
         calls = [call_once, call_handle, lambda id: service.handle_event(Event("t", "e", 1, id))]
-        assert [usual_trips(proxy, call) for call in calls] == [6, 6, 6]
+        assert [usual_trips(proxy, call) for call in calls] == [trips] * 3
     assert stack.counts("item") == [36]
 
 
@@ -125,6 +131,18 @@ def test_with_asyncio_the_result_of_once_takes_one_more(stack, proxy, connect):
             await db.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("stack", ["plain-psycopg"], indirect=True)
+@pytest.mark.parametrize("threshold", [None, 5])
+def test_values_stay_parameters_and_psycopg_decides_what_is_prepared(stack, threshold):
+    with psycopg.connect(stack.place, prepare_threshold=threshold) as db:
+        for n in range(8):
+            assert once(db, f"secret {n}", lambda: "secret é", scope="ada") == "secret é"
+            db.commit()
+        prepared = [text for (text,) in db.execute("select statement from pg_prepared_statements")]
+    assert len(prepared) == (2 if threshold else 0)
+    assert "secret" not in "".join(prepared)
 
 
 @on("plain-psycopg")

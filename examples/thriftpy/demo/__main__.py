@@ -6,11 +6,11 @@ from contextlib import ExitStack
 
 from . import day
 from .audit import audit
-from .kills import KILLS
+from .kills import KILLS, Kill
 from .system import System
 
 
-def main():
+def main() -> None:
     kills = KILLS[:4] if "--short" in sys.argv else KILLS
     print("Without Holdfast")
     before = run("without_holdfast", kills)
@@ -28,7 +28,7 @@ def main():
     print("\nRead next: examples/thriftpy/with_holdfast/checkout.py")
 
 
-def run(version, kills):
+def run(version: str, kills: list[Kill]) -> dict[str, int]:
     with ExitStack() as cleanup:
         system = System(version, cleanup)
         system.start()
@@ -39,7 +39,7 @@ def run(version, kills):
     return audit(orders)
 
 
-def interrupt(number, frame):
+def interrupt(number: int, frame: object) -> None:
     """Exits so that the cleanup code runs. Ignores a repeated signal, which would interrupt the cleanup."""
     signal.signal(number, signal.SIG_IGN)
     sys.exit(128 + number)

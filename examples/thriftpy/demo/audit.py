@@ -1,6 +1,7 @@
 """Compares the business tables with the responses that customers received. Does not use Holdfast."""
 
 from collections import Counter
+from typing import Any
 
 from shop.stock import FULL_STOCK
 
@@ -8,7 +9,7 @@ from .day import BALANCES, ITEMS, PRICE, RAISES
 from .system import execute
 
 
-def audit(orders):
+def audit(orders: list[dict[str, Any]]) -> dict[str, int]:
     """Returns a number for each kind of inconsistency. All numbers are 0 if the shop is consistent."""
     reserved = count("stock", "select order_id from reservations")
     paid = count("accounts", "select order_id from transfers where state = 'settled'")
@@ -40,9 +41,9 @@ def audit(orders):
     }
 
 
-def count(service, text):
+def count(service: str, text: str) -> Counter[str]:
     return Counter(order_id for (order_id,) in execute(service, text))
 
 
-def distance(actual, right):
+def distance(actual: dict[str, int], right: dict[str, int]) -> int:
     return sum(abs(actual.get(name, 0) - value) for name, value in right.items())

@@ -7,12 +7,13 @@ import sys
 from functools import partial
 from importlib import import_module
 from multiprocessing.pool import ThreadPool
+from typing import Any
 
 from shop import idl
 from without_holdfast.rpc import call
 
-from .kills import killing
-from .system import WAIT_SECONDS, execute, wait_for
+from .kills import Kill, killing
+from .system import WAIT_SECONDS, System, execute, wait_for
 
 BALANCES = {"shop": 0, "ada": 1_000_000, "bo": 1_000_000, "cy": 0}
 ITEMS = {"lamp": 1_000, "desk": 1_000, "piano": 0}
@@ -32,7 +33,7 @@ ORDERS = [
 ]
 
 
-def open_shop():
+def open_shop() -> None:
     for row in BALANCES.items():
         execute("accounts", "insert into accounts values (%s, %s)", row)
     for row in ITEMS.items():
@@ -40,14 +41,14 @@ def open_shop():
     execute("stock", "insert into prices values ('lamp', %s)", [PRICE])
 
 
-def place_orders(system, kills):
+def place_orders(system: System, kills: list[Kill]) -> list[dict[str, Any]]:
     """Returns the orders, each with its `expected` state and the `answer` that the customer received."""
     place = import_module(f"{system.version}.checkout").place
 
-    def buy(number, row):
+    def buy(number: int, row: tuple[str, str, str, str]) -> dict[str, Any]:
         customer, item, city, expected = row
-        order = {"id": f"order-{number}", "customer": customer, "item": item, "cents": PRICE, "city": city}
-        return {**order, "expected": expected, "answer": wait_for(order["id"], partial(place, order))}
+        order = idl.Order(f"order-{number}", customer, item, PRICE, city)
+        return {**vars(order), "expected": expected, "answer": wait_for(order.id, partial(place, order))}
 
     placed = []
     with ThreadPool(len(ORDERS)) as customers:
@@ -58,11 +59,11 @@ def place_orders(system, kills):
     return placed
 
 
-def edit_price():
+def edit_price() -> None:
     """Both editors read the price before either saves. They use a plain thriftpy2 client."""
     read = partial(call, "stock", "getPrice", "lamp")
 
-    def save(editor, seen):
+    def save(editor: str, seen: idl.Price) -> None:
         cents = seen.cents + RAISES[editor]
         call("stock", "setPrice", "lamp", idl.Price(cents, seen.version))
         print(f"  {editor} raises the price from {seen.cents} to {cents}")
@@ -75,7 +76,7 @@ def edit_price():
             save(editor, read())
 
 
-def run_nightly_job(system):
+def run_nightly_job(system: System) -> None:
     job = f"{system.version}.nightly"
     first = system.spawn([sys.executable, "-m", "demo.paused", job])
     status = wait_for("the first leader", lambda: os.waitpid(first.pid, os.WUNTRACED | os.WNOHANG)[1])
@@ -87,7 +88,7 @@ def run_nightly_job(system):
     print(f"  host 1 continues: {output_of(first)}")
 
 
-def output_of(process):
+def output_of(process: subprocess.Popen[str]) -> str:
     output, _ = process.communicate(timeout=WAIT_SECONDS)
     if process.returncode != 0:
         raise subprocess.CalledProcessError(process.returncode, process.args)

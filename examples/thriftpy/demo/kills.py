@@ -4,6 +4,7 @@ A deferred trigger makes the COMMIT wait for an advisory lock. The demo holds th
 dead. So the services need no hooks, and the result does not depend on the speed of the machine.
 """
 
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ import psycopg
 
 from shop import database_of
 
-from .system import wait_for
+from .system import System, wait_for
 
 
 class Kill(NamedTuple):
@@ -34,7 +35,7 @@ KILLS = [
 
 
 @contextmanager
-def killing(system, kill):
+def killing(system: System, kill: Kill) -> Iterator[None]:
     """Kills a process during the first matching COMMIT, and restarts it.
 
     Start the orders inside the `with` block.

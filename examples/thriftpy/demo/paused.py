@@ -9,7 +9,7 @@ from shop import stock
 plan_purchases = stock.plan_purchases
 
 
-def pause_then_plan(levels):
+def pause_then_plan(levels: stock.Quantities) -> stock.Quantities:
     signal.raise_signal(signal.SIGSTOP)
     return plan_purchases(levels)
 

@@ -7,8 +7,10 @@ import socket
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any, TextIO
 
 import psycopg
 from holdfast_client import migrate
@@ -22,13 +24,13 @@ WAIT_SECONDS = 90
 class System:
     """`version` is the name of a folder. The ExitStack `cleanup` kills the processes."""
 
-    def __init__(self, version, cleanup):
+    def __init__(self, version: str, cleanup: ExitStack) -> None:
         self.version = version
         self._cleanup = cleanup
         self._log = cleanup.enter_context(Path(os.environ["LOG_FOLDER"], f"{version}.log").open("w"))
-        self._processes = {}
+        self._processes: dict[str, subprocess.Popen[str]] = {}
 
-    def start(self):
+    def start(self) -> None:
         ports = free_ports()
         if self.version == "with_holdfast":
             os.environ["SHOP_TOKEN"] = secrets.token_hex(16)
@@ -49,7 +51,7 @@ class System:
             self.launch("checkout")
         self.launch(*SERVICES)
 
-    def launch(self, *services):
+    def launch(self, *services: str) -> None:
         for service in services:
             command = [sys.executable, "-m", f"{self.version}.{service}"]
             if (self.version, service) == ("with_holdfast", "orders"):
@@ -62,30 +64,30 @@ class System:
             self._processes[service] = self.spawn(command, stdout=self._log)
         wait_for("the services to listen", lambda: all(map(self._is_listening, services)))
 
-    def kill(self, service):
+    def kill(self, service: str) -> None:
         self._processes[service].kill()
         self._processes[service].wait()
 
-    def spawn(self, command, stdout=subprocess.PIPE):
+    def spawn(self, command: list[str], stdout: int | TextIO = subprocess.PIPE) -> subprocess.Popen[str]:
         process = subprocess.Popen(command, stdout=stdout, stderr=self._log, text=True)
         self._cleanup.enter_context(process)
         self._cleanup.callback(process.kill)
         return process
 
-    def _is_listening(self, service):
+    def _is_listening(self, service: str) -> bool:
         if self._processes[service].poll() is not None:
             raise RuntimeError(f"{service} has exited; see {self._log.name}")
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port_of(service))) == 0
 
 
-def execute(service, text, values=None):
+def execute(service: str, text: str, values: Sequence[object] | None = None) -> list[Any]:
     with psycopg.connect(database_of(service)) as db:
         cursor = db.execute(text, values)
         return cursor.fetchall() if cursor.description else []
 
 
-def wait_for(subject, attempt):
+def wait_for[T](subject: str, attempt: Callable[[], T]) -> T:
     """Calls `attempt` until it returns a truthy value, and returns that value. Ignores ConnectionError."""
     deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
@@ -96,7 +98,7 @@ def wait_for(subject, attempt):
     raise TimeoutError(f"waited {WAIT_SECONDS} seconds for {subject}")
 
 
-def free_ports():
+def free_ports() -> Iterator[int]:
     """Returns a free port outside the range that outgoing connections use.
 
     Otherwise an outgoing connection could take the port of a killed service before it restarts.

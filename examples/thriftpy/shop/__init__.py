@@ -2,11 +2,15 @@
 
 import os
 from pathlib import Path
+from typing import Any
 
 import thriftpy2
+from psycopg import Connection
 from psycopg_pool import ConnectionPool
 
 idl = thriftpy2.load(str(Path(__file__).with_name("shop.thrift")), module_name="shop_thrift")
+
+type Db = Connection[tuple[Any, ...]]
 
 # Lets psycopg notice a connection that the network has dropped silently.
 TIMEOUTS = {
@@ -17,14 +21,14 @@ TIMEOUTS = {
 }
 
 
-def port_of(service):
+def port_of(service: str) -> int:
     return int(os.environ[f"{service.upper()}_PORT"])
 
 
-def database_of(service):
+def database_of(service: str) -> str:
     return os.environ[f"{service.upper()}_DATABASE_URL"]
 
 
-def open_pool(service):
+def open_pool(service: str) -> ConnectionPool:
     """Opens the connection pool of a service. Each `with pool.connection()` block is one transaction."""
     return ConnectionPool(database_of(service), min_size=1, max_size=4, kwargs=TIMEOUTS, open=True)

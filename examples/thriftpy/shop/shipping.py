@@ -1,13 +1,13 @@
+from . import Db, idl
+
 CITIES = {"Lisbon", "Oslo", "Prague"}
 
 
-def ship(db, order):
-    """Returns False if the shop does not deliver to the city."""
-    if order["city"] not in CITIES:
-        return False
-    db.execute("insert into shipments values (%(id)s, %(city)s)", order)
-    return True
+def ship(db: Db, order: idl.Order) -> None:
+    if order.city not in CITIES:
+        raise idl.NoRoute(order.city)
+    db.execute("insert into shipments values (%(id)s, %(city)s)", vars(order))
 
 
-def recall(db, order):
-    db.execute("delete from shipments where order_id = %(id)s", order)
+def recall(db: Db, order: idl.Order) -> None:
+    db.execute("delete from shipments where order_id = %(id)s", vars(order))

@@ -1,32 +1,30 @@
+struct Order { 1: string id, 2: string customer, 3: string item, 4: i64 cents, 5: string city }
+struct Reservation { 1: string order_id, 2: string item }
 struct Price { 1: i64 cents, 2: i64 version }
 
+exception SoldOut { 1: string item }
+exception NoMoney { 1: i64 cents }
+exception NoRoute { 1: string city }
 exception PriceChanged { 1: string message }
 
-/** The price API that the stock service offers to the shop's editors. */
-service Catalog {
+service Stock {
+  Reservation reserve(1: Order order) throws (1: SoldOut sold_out)
+  void release(1: Reservation reservation)
   Price getPrice(1: string item)
   void setPrice(1: string item, 2: Price price) throws (1: PriceChanged changed)
 }
 
-// Only the version without Holdfast uses the definitions below. A method returns false to refuse an order.
-
-struct Order { 1: string id, 2: string customer, 3: string item, 4: i64 cents, 5: string city }
-
-service Stock extends Catalog {
-  bool reserve(1: Order order)
-  void release(1: Order order)
-}
-
 service Accounts {
-  bool hold(1: Order order)
+  void hold(1: Order order) throws (1: NoMoney no_money)
   void settle(1: Order order)
   void refund(1: Order order)
 }
 
 service Shipping {
-  bool ship(1: Order order)
+  void ship(1: Order order) throws (1: NoRoute no_route)
 }
 
+/** Only the version without Holdfast needs this service. */
 service Orders {
   /** Returns "completed", "failed" or "running". */
   string place(1: Order order)

@@ -2,28 +2,27 @@
 
 import os
 
-from holdfast_client import Service, StepRefusedError
+from holdfast_client import Service, StepContext
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
-from shop import accounts, open_pool, port_of
+from shop import Db, accounts, idl, open_pool, port_of
 
 service = Service("accounts", open_pool("accounts").connection, token=os.environ["SHOP_TOKEN"])
 
 
 @service.tcc("transfer")
-def hold(db, order, context):
-    if not accounts.hold(db, order):
-        raise StepRefusedError("no_money")
+def hold(db: Db, order: idl.Order, context: StepContext) -> None:
+    accounts.hold(db, order)
 
 
 @hold.confirm
-def settle(db, order, context):
+def settle(db: Db, order: idl.Order, context: StepContext) -> None:
     accounts.settle(db, order)
 
 
 @hold.cancel
-def refund(db, order, context):
+def refund(db: Db, order: idl.Order, context: StepContext) -> None:
     """Runs only if `hold` has committed. A `hold` that arrives later is refused."""
     accounts.refund(db, order)
 

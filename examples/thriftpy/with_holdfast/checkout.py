@@ -3,18 +3,18 @@
 import os
 
 import psycopg
-from holdfast_client import Service, Step, Tcc, submit
+from holdfast_client import Event, Service, Step, Tcc, submit
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
-from shop import database_of, port_of
+from shop import Db, database_of, idl, port_of
 
 
-def connect():
+def connect() -> Db:
     return psycopg.connect(database_of("orders"))
 
 
-def place(order):
+def place(order: idl.Order) -> str | None:
     """Returns the order's outcome, or None while it runs. The customer asks again with the same order.
 
     The order and its transaction commit together, also while `holdfast serve` is down. If a service refuses,
@@ -26,9 +26,9 @@ def place(order):
         Step("shipping", "ship", order),
     ]
     with connect() as db:
-        if db.execute("insert into orders (id) values (%(id)s) on conflict do nothing", order).rowcount:
-            submit(db, steps, id=order["id"], total_timeout_ms=15 * 60_000, publish_to="checkouts")
-        return db.execute("select outcome from orders where id = %(id)s", order).fetchone()[0]
+        if db.execute("insert into orders (id) values (%s) on conflict do nothing", [order.id]).rowcount:
+            submit(db, steps, id=order.id, total_timeout_ms=15 * 60_000, publish_to="checkouts")
+        return db.execute("select outcome from orders where id = %s", [order.id]).fetchone()[0]
 
 
 service = Service("checkout", connect, token=os.environ["SHOP_TOKEN"])
@@ -37,7 +37,7 @@ service = Service("checkout", connect, token=os.environ["SHOP_TOKEN"])
 @service.on("checkouts", "completed")
 @service.on("checkouts", "failed")
 @service.on("checkouts", "cancelled")
-def record_outcome(db, event):
+def record_outcome(db: Db, event: Event) -> None:
     db.execute("update orders set outcome = %s where id = %s", [event.type, event.data["id"]])
 
 

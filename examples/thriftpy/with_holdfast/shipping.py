@@ -2,23 +2,22 @@
 
 import os
 
-from holdfast_client import Service, StepRefusedError
+from holdfast_client import Service, StepContext
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
-from shop import open_pool, port_of, shipping
+from shop import Db, idl, open_pool, port_of, shipping
 
 service = Service("shipping", open_pool("shipping").connection, token=os.environ["SHOP_TOKEN"])
 
 
 @service.step("ship")
-def ship(db, order, context):
-    if not shipping.ship(db, order):
-        raise StepRefusedError("no_route")
+def ship(db: Db, order: idl.Order, context: StepContext) -> None:
+    shipping.ship(db, order)
 
 
 @ship.compensate
-def recall(db, order, context):
+def recall(db: Db, order: idl.Order, context: StepContext) -> None:
     shipping.recall(db, order)
 
 

@@ -1,36 +1,20 @@
-"""The stock service: a step of the transaction, and the service's own Thrift methods on the same port."""
+"""The stock service: its existing Thrift handler also serves a step of the transaction, on the same port."""
 
 import os
 
-from holdfast_client import Service, StepRefusedError
+from holdfast_client import Service, StepContext
 from holdfast_client.thrift import extend
 from thriftpy2.rpc import make_server
 
-from shop import idl, open_pool, port_of, stock
+from shop import Db, idl, open_pool, port_of, stock
 
-pool = open_pool("stock")
-service = Service("stock", pool.connection, token=os.environ["SHOP_TOKEN"])
-
-
-@service.step("reserve")
-def reserve(db, order, context):
-    if not stock.reserve(db, order):
-        raise StepRefusedError("sold_out")
+service = Service("stock", open_pool("stock").connection, token=os.environ["SHOP_TOKEN"])
 
 
-@reserve.compensate
-def release(db, order, context):
-    stock.release(db, order)
-
-
-class Catalog:
-    def getPrice(self, item):
-        with pool.connection() as db:
-            return stock.read_price(db, item)
-
-    def setPrice(self, item, price):
+class Handler(stock.Handler):
+    def setPrice(self, item: str, price: idl.Price) -> None:
         """Optimistic locking: saves the price only if the row still has the version that the editor read."""
-        with pool.connection() as db:
+        with self.connect() as db:
             saved = db.execute(
                 "update prices set cents = %s, version = version + 1 where item = %s and version = %s",
                 [price.cents, item, price.version],
@@ -39,5 +23,20 @@ class Catalog:
             raise idl.PriceChanged(f"the price of {item} has changed")
 
 
+# The handler used to get `pool.connection`. With `service.transaction`, it joins the transaction of a step.
+handler = Handler(service.transaction)
+
+
+@service.step("reserve")
+def reserve(db: Db, order: idl.Order, context: StepContext) -> idl.Reservation:
+    """If the handler raises `SoldOut`, the step is refused, because the IDL declares that exception."""
+    return handler.reserve(order)
+
+
+@reserve.compensate
+def release(db: Db, order: idl.Order, context: StepContext) -> None:
+    handler.release(context.forward)
+
+
 if __name__ == "__main__":
-    make_server(*extend(service, idl.Catalog, Catalog()), "127.0.0.1", port_of("stock")).serve()
+    make_server(*extend(service, idl.Stock, handler), "127.0.0.1", port_of("stock")).serve()

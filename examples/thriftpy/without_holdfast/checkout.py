@@ -3,5 +3,5 @@ from shop import idl
 from .rpc import call
 
 
-def place(order):
-    return call("orders", "place", idl.Order(**order))
+def place(order: idl.Order) -> str:
+    return call("orders", "place", order)

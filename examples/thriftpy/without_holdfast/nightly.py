@@ -2,10 +2,12 @@
 
 import time
 
+from psycopg_pool import ConnectionPool
+
 from shop import open_pool, stock
 
 
-def try_acquire(pool):
+def try_acquire(pool: ConnectionPool) -> bool:
     with pool.connection() as db:
         acquired = db.execute(
             "insert into leases values ('refill', now() + interval '3 seconds') on conflict (name)"
@@ -14,7 +16,7 @@ def try_acquire(pool):
         return acquired.rowcount == 1
 
 
-def refill(pool):
+def refill(pool: ConnectionPool) -> None:
     with pool.connection() as db:
         levels = stock.read_levels(db)
     plan = stock.plan_purchases(levels)

@@ -1,15 +1,19 @@
 """Calls the services in order and compensates after a refusal. The progress of an order is only in memory."""
 
-from shop import open_pool
+from contextlib import ExitStack
+
+from psycopg_pool import ConnectionPool
+
+from shop import idl, open_pool
 
 from .rpc import call, serve
 
 
 class Orders:
-    def __init__(self, pool):
+    def __init__(self, pool: ConnectionPool) -> None:
         self._pool = pool
 
-    def place(self, order):
+    def place(self, order: idl.Order) -> str:
         with self._pool.connection() as db:
             new = db.execute("insert into orders values (%s, 'running') on conflict do nothing", [order.id])
             if new.rowcount == 0:  # the customer has sent the order twice
@@ -20,15 +24,18 @@ class Orders:
         return state
 
 
-def fulfill(order):
-    if call("stock", "reserve", order):
-        if call("accounts", "hold", order):
-            if call("shipping", "ship", order):
-                call("accounts", "settle", order)
-                return "completed"
-            call("accounts", "refund", order)
-        call("stock", "release", order)
-    return "failed"
+def fulfill(order: idl.Order) -> str:
+    undo = ExitStack()
+    try:
+        undo.callback(call, "stock", "release", call("stock", "reserve", order))
+        call("accounts", "hold", order)
+        undo.callback(call, "accounts", "refund", order)
+        call("shipping", "ship", order)
+    except idl.SoldOut, idl.NoMoney, idl.NoRoute:
+        undo.close()
+        return "failed"
+    call("accounts", "settle", order)
+    return "completed"
 
 
 if __name__ == "__main__":

@@ -1,10 +1,12 @@
+from psycopg_pool import ConnectionPool
+
 from shop import open_pool, shipping
 
 from .rpc import once, serve
 
 
 class Shipping:
-    def __init__(self, pool):
+    def __init__(self, pool: ConnectionPool) -> None:
         self.ship = once(pool, shipping.ship)
 
 

@@ -1,20 +1,18 @@
-from shop import open_pool, stock
+from psycopg_pool import ConnectionPool
+
+from shop import idl, open_pool, stock
 
 from .rpc import once, serve
 
 
-class Stock:
-    def __init__(self, pool):
-        self._pool = pool
-        self.reserve = once(pool, stock.reserve)
+class Stock(stock.Handler):
+    def __init__(self, pool: ConnectionPool) -> None:
+        super().__init__(pool.connection)
+        self.reserve = once(pool, stock.reserve, idl.Reservation)
         self.release = once(pool, stock.release)
 
-    def getPrice(self, item):
-        with self._pool.connection() as db:
-            return stock.read_price(db, item)
-
-    def setPrice(self, item, price):
-        with self._pool.connection() as db:
+    def setPrice(self, item: str, price: idl.Price) -> None:
+        with self.connect() as db:
             db.execute("update prices set cents = %s where item = %s", [price.cents, item])
 
 

@@ -1,3 +1,3 @@
-create table requests (key text primary key, result boolean);
+create table requests (key text primary key, result jsonb);
 create table orders (id text primary key, state text not null);
 create table leases (name text primary key, expires_at timestamptz not null);

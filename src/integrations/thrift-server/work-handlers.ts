@@ -1,4 +1,4 @@
-import { type FoundWork, findWork, sendSignal } from '../../admin/actions/named-work.ts'
+import { type FoundWork, findMissingStep, findWork, sendSignal } from '../../admin/actions/named-work.ts'
 import { decodeTrace, foreignTrace } from '../../core/context/trace.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
@@ -109,8 +109,11 @@ export function workHandlers(store: Store, definitions: readonly ResolvedDefinit
       // An item that is stuck or has ended can run again before its outcome is read, so that wait is limited too.
       for (let waitMs = waitTimeoutMs; ; waitMs = 0) {
         const info = await find(id)
-        if (!isOver(info) && waitMs === 0)
-          return withProgress({ id, name: info.name, state: info.state }, info.hasProgress !== null)
+        if (!isOver(info) && waitMs === 0) {
+          const missing = await findMissingStep(store, id)
+          const work = { id, name: info.name, state: info.state, message: missing && firstLine(missing) }
+          return withProgress(work, info.hasProgress !== null)
+        }
         const late = linkSignals(signal)
         const alarm = after(store.clock, isOver(info) ? Math.max(waitMs, READ_END_MS) : waitMs, () =>
           late.abort(),

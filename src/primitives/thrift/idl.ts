@@ -82,14 +82,17 @@ const workStruct = struct(
     progressJson: [9, string],
   },
 )
-const lockStruct = struct({
-  name: [1, string],
-  token: [2, i64],
-  secret: [3, string],
-  holder: [4, string],
-  ttlMs: [5, i32],
-  validMs: [6, i32],
-})
+const lockStruct = struct(
+  {
+    name: [1, string],
+    token: [2, i64],
+    secret: [3, string],
+    holder: [4, string],
+    ttlMs: [5, i32],
+    validMs: [6, i32],
+  },
+  { engine: [7, string], scope: [8, string], mayRestartTokens: [9, bool] },
+)
 export type WireWork = ThriftValueOf<typeof workStruct>
 export type WireLock = ThriftValueOf<typeof lockStruct>
 

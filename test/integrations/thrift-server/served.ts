@@ -1,7 +1,6 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { hfOn } from '#support/on-store'
-import { WORK, type WorkDefinition } from '../../../src/api/internals.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { ServeThriftOptions } from '../../../src/integrations/thrift-server/options.ts'
 import { serveThrift } from '../../../src/integrations/thrift-server/serve-thrift.ts'
@@ -9,26 +8,12 @@ import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary
 import { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../../src/primitives/thrift/idl.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { ResolvedDefinition } from '../../../src/work/definition/definition.ts'
 
 export const TOKEN = 'a token for the tests'
 export const LOGIN = frameOf(authenticate, { token: TOKEN })
 
-export function serve(
-  store: Store,
-  {
-    sagas = [],
-    ...options
-  }: Partial<Omit<ServeThriftOptions, 'work'>> & { sagas?: readonly ResolvedDefinition[] } = {},
-) {
-  const defined = sagas.map((definition) => ({ [WORK]: { definition } }) as WorkDefinition)
-  return serveThrift(hfOn(store), {
-    token: TOKEN,
-    log: silentLog,
-    ...options,
-    work: defined,
-    port: options.port ?? 0,
-  })
+export function serve(store: Store, options: Partial<ServeThriftOptions> = {}) {
+  return serveThrift(hfOn(store), { token: TOKEN, log: silentLog, ...options, port: options.port ?? 0 })
 }
 
 /** Opens an authenticated connection, which closes when the server stops. */

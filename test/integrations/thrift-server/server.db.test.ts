@@ -17,11 +17,11 @@ import {
   startWork,
 } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { saga, sagaRunner } from '../../work/engine.ts'
-import { sagaOperations } from '../../work/operator/operations.ts'
+import { countWork } from '../../work/operator/operate.ts'
+import { type Hf, startWorker } from '../../work/stores.ts'
 import { clientOf, frameOf, LOGIN, rawSocket, serve } from './served.ts'
 
-const sagas = [saga('offered', async () => {})]
+const offeredBy = (hf: Hf) => hf.saga('offered', async () => {})
 const START = frameOf(startWork, { name: 'offered', id: 'a', inputJson: '{"a":[1,"b"]}' })
 /** A timeout that never expires, because it is longer than the timeout of a test. */
 const NEVER_MS = 3_000_000
@@ -44,17 +44,17 @@ it.each([
 
 it('runs nothing for a client without the token, and allows one authentication attempt per connection', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { sagas })
+  await using server = await serve(db.store, { work: [offeredBy(db.hf)] })
   for (const first of [START, frameOf(authenticate, {}), frameOf(authenticate, { token: 'wrong' })])
     expect(await (await rawSocket(server, first, LOGIN, START)).closed).toContain('UNAUTHORIZED')
-  expect(await sagaOperations(db.store).count()).toBe(0)
+  expect(await countWork(db.hf)).toBe(0)
 })
 
 it('the Thrift server hides sagas that it does not expose, and rejects forged replies and integers that would be rounded', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { sagas })
+  await using server = await serve(db.store, { work: [offeredBy(db.hf)] })
   const client = await clientOf(server)
-  await saga('private', async () => {}).start(db.store, undefined, { id: 'p' })
+  await db.hf.saga('private', async () => {}).start(db.hf, undefined, { id: 'p' })
   expect(await client.call(startWork, { name: 'private', id: 'q' })).toHaveProperty('invalid')
   expect(await client.call(readWork, { id: 'p' })).toHaveProperty('notFound')
   expect(await client.call(signalSaga, { id: 'p', name: 'go' })).toHaveProperty('notFound')
@@ -78,10 +78,10 @@ it('the Thrift server hides sagas that it does not expose, and rejects forged re
 
 it('returns a saga output that cannot be represented as plain JSON', async () => {
   await using db = await freshStore('sqlite')
-  const count = saga('count', async () => ({ n: 1n }))
-  await using _runner = sagaRunner(db.store, { sagas: [count] })
-  await using server = await serve(db.store, { sagas: [count] })
-  await count.run(db.store, undefined, { id: 'a' })
+  const count = db.hf.saga('count', async () => ({ n: 1n }))
+  await using _worker = await startWorker(db.hf, [count])
+  await using server = await serve(db.store, { work: [count] })
+  await count.run(undefined, { id: 'a' })
   const { success } = await (await clientOf(server)).call(readWork, { id: 'a' })
   expect(success?.outputJson).toBe('{"n":{"$holdfast":"bigint","value":"1"}}')
 })
@@ -180,7 +180,7 @@ it('evicts only unauthenticated connections at maxConnections', async () => {
 
 it('serves a lock holder while others send mutated frames and stall', async () => {
   await using db = await freshStore('sqlite')
-  await using server = await serve(db.store, { sagas })
+  await using server = await serve(db.store, { work: [offeredBy(db.hf)] })
   const client = await clientOf(server)
   const { success: held } = await client.call(acquireLock, { name: 'held', ttlMs: NEVER_MS })
   if (held === undefined) throw new Error('the lock was not free')
@@ -225,8 +225,8 @@ it('serves a lock holder while others send mutated frames and stall', async () =
 
 it('treats zero and an empty string as an omitted argument, which a generated Go client cannot send', async () => {
   await using db = await freshStore('sqlite')
-  const debounced = saga('debounced', async () => {}, { debounce: { periodMs: 1_000 } })
-  await using server = await serve(db.store, { sagas: [...sagas, debounced] })
+  const debounced = db.hf.saga('debounced', async () => {}, { debounce: { periodMs: 1_000 } })
+  await using server = await serve(db.store, { work: [offeredBy(db.hf), debounced] })
   const client = await clientOf(server)
   const start = (name: string, id: string) =>
     client.call(startWork, { name, id, inputJson: '', totalTimeoutMs: 0n, traceJson: '' })

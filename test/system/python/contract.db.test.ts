@@ -6,6 +6,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import * as v from 'valibot'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -120,6 +121,21 @@ describe.each(storeKinds)('on %s', (kind) => {
     await expect(start('by Python', 'Ann')).rejects.toMatchObject(taken)
     await hf.worker([mail]).drain()
     expect(await mail.get('by Python').state()).toBe('scheduled')
+  })
+
+  it('puts the starts of Python in line with those of TypeScript', async () => {
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const sent: number[] = []
+    const webhook = hf.job('webhook', (n: number) => void sent.push(n), { key: () => 'ada', ordered: true })
+    for (const n of [0, 2, 4]) {
+      await peer.commit('start_work(db, "webhook", n)', { n })
+      await sleep(2) // SQLite's clock has only milliseconds
+      await webhook.start(hf, n + 1)
+      await sleep(2)
+    }
+    await hf.worker([webhook]).drain()
+    expect(sent).toEqual([0, 1, 2, 3, 4, 5])
   })
 
   it('stores the same rows in the same partitions', async () => {

@@ -33,14 +33,14 @@ it('the README leads to a transfer that completes, and one that is compensated',
     else printed.push(await run(text))
     if (info === 'sh background') for (const port of ports) await until(() => isListening(port))
   }
-  expect(printed.at(-1)).toContain("('ada', 70)")
+  expect(printed.at(-1)).toContain('ada has 70')
   await run('kill $(jobs -p)\n')
   for (const port of ports) await until(async () => !(await isListening(port)))
 })
 
 it.each(GUIDES)('%s.md leads to a handled event and a compensated transaction', async (name) => {
   await using database = await freshPool()
-  const { page, ports, blocks, run } = await openGuide(`docs/tutorial/${name}.md`, database.url)
+  const { page, ports, blocks, run } = await openGuide(`docs/your-stack/${name}.md`, database.url)
   expect(page).toMatch(/"tickets": ?\["soup"\], ?"reservations": ?\["released"\]/)
 
   let output = async () => ''
@@ -62,7 +62,7 @@ it.each(GUIDES)(
   async (name) => {
     await using database = await freshPool()
     const pause = name === 'django' ? '__import__("time").sleep(1)' : 'await __import__("asyncio").sleep(1)'
-    const { ports, blocks, run } = await openGuide(`docs/tutorial/${name}.md`, database.url, (page) =>
+    const { ports, blocks, run } = await openGuide(`docs/your-stack/${name}.md`, database.url, (page) =>
       page.replaceAll(/def (reserve|charge)\(.*\n/g, `$&    ${pause}\n`),
     )
     let [startShop, startServer] = ['', '']

@@ -1,5 +1,5 @@
 /**
- * Runs the Django views and the command of docs/how-to/hunt-for-races.md, before and after the fix that the page gives.
+ * Runs the Django views and the command of docs/testing/hunt-for-races.md, before and after the fix that the page gives.
  * @module-tag slow
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ import { project } from '../../../devtools/test/cli/hunt/project.ts'
 import { readBlocks } from '../docs/blocks.ts'
 import { python } from './python.ts'
 
-const page = readFileSync(join(root, 'docs/how-to/hunt-for-races.md'), 'utf8')
+const page = readFileSync(join(root, 'docs/testing/hunt-for-races.md'), 'utf8')
 const views = readBlocks(page).find(({ info }) => info === 'python')?.text ?? ''
 const command = /holdfast (hunt -- python manage\.py .*)/.exec(page)?.[1] ?? ''
 

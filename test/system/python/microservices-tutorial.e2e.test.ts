@@ -1,4 +1,4 @@
-/** Follows docs/tutorial/microservices.md, whose last step needs Python. Links replace its `sh install` blocks. */
+/** Follows docs/services/saga-tutorial.md, whose last step needs Python. Links replace its `sh install` blocks. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -33,7 +33,7 @@ function openTerminal(cwd: string, command: string) {
 }
 
 async function followTutorial(cwd: string): Promise<void> {
-  const page = readFileSync(join(root, 'docs/tutorial/microservices.md'), 'utf8')
+  const page = readFileSync(join(root, 'docs/services/saga-tutorial.md'), 'utf8')
   const ports = await freePorts(3)
   const services: ReturnType<typeof openTerminal>[] = []
   let waiting: ReturnType<typeof openTerminal> | undefined

@@ -1,5 +1,5 @@
 /**
- * The table of outcomes in docs/reference/participants.md, for TypeScript and Python, over HTTP and Thrift, for
+ * The table of outcomes in docs/services/participants.md, for TypeScript and Python, over HTTP and Thrift, for
  * events and every phase of a step. In each case, the first attempt meets the fault, and later attempts do not.
  */
 import { createServer } from 'node:http'

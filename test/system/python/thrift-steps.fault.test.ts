@@ -1,4 +1,5 @@
 /** @module-tag slow */
+
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -12,7 +13,7 @@ import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
 import { callThriftStep } from '../../../src/participant/thrift/call-thrift-step.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
-import { saga, sagaRunner } from '../../work/engine.ts'
+import { startWorker } from '../../work/stores.ts'
 import { python } from './python.ts'
 
 const token = 'a token for the tests'
@@ -46,12 +47,12 @@ it('compensates all steps of a saga, including a step that timed out', async () 
   await using service = await startParticipant()
   await using db = await freshStore('sqlite')
   const step = { url: service.url, token, compensate: true }
-  const order = saga('order', async (s) => {
+  const order = db.hf.saga('order', async (s) => {
     await s.thrift('a', { ...step, input: 'ü😀', schema: z.object({ input: z.literal('ü😀') }) })
     await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { maxAttempts: 1 } })
   })
-  await using _ = sagaRunner(db.store, { sagas: [order] })
-  await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
+  await using _ = await startWorker(db.hf, [order])
+  await expect(order.run(undefined)).rejects.toMatchObject({ code: 'WORK_FAILED' })
   expect(await service.seen()).toEqual(['do a', 'do b', 'compensate b', 'compensate a'])
 })
 
@@ -71,13 +72,13 @@ it.each([
 it('gets stuck instead of skipping a compensation if the participant has lost its record', async () => {
   await using service = await startParticipant()
   await using db = await freshStore('sqlite')
-  const order = saga('order', async (s) => {
+  const order = db.hf.saga('order', async (s) => {
     await s.thrift('a', { url: service.url, token, compensate: true })
     await s.step('restore', service.forget)
     throw new Error('sold out')
   })
-  await using _ = sagaRunner(db.store, { sagas: [order] })
-  await expect(order.run(db.store, undefined)).rejects.toThrow(/stuck.*no record/)
+  await using _ = await startWorker(db.hf, [order])
+  await expect(order.run(undefined)).rejects.toThrow(/stuck.*no record/)
   const unknown = { ...CALL, saga: 'other', phase: 'compensate' } as const
   await expect(callThriftStep(service.url, { ...unknown, applied: true })).rejects.toMatchObject({
     code: 'STEP_NOT_TRIED',
@@ -172,7 +173,7 @@ it.each([
 
     await using service = await startParticipant(kind)
     const [port = 0] = await freePorts(1)
-    const reference = readFileSync(new URL('../../../docs/reference/serve.md', import.meta.url), 'utf8')
+    const reference = readFileSync(new URL('../../../docs/your-stack/serve.md', import.meta.url), 'utf8')
     const [, recipe = ''] = /```ini\n(.*?)```/s.exec(reference) ?? []
     writeFileSync(
       folder.file('stunnel.conf'),

@@ -3,6 +3,7 @@
 from . import _fence, _inbox, _migrate, _once, _outbox, _starts
 from ._barrier import ExternalContext, StepCall, StepContext, StepOutcome, StepPhase
 from ._connect import blocking
+from ._guards import outside
 from ._http import Service
 from ._inbox import Event
 from ._once import ALL_CALLERS
@@ -96,6 +97,7 @@ __all__ = [
     "migrate",
     "next_version",
     "once",
+    "outside",
     "prune_handled",
     "publish",
     "publish_many",

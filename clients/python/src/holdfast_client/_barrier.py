@@ -11,14 +11,17 @@ import json
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache, partial
 from typing import Any, Literal
 
+from ._callbacks import run_callback
 from ._checks import check, is_count, is_name, is_one_of
 from ._commits import UNFINISHED, unfinished
-from ._database import Database
+from ._database import Database, Rows, Statement
 from ._driver_errors import store_error
 from ._json import encode_json
 from ._keys import key_of
+from ._structs import is_struct, write_struct
 from .errors import InvalidArgumentError, StepOrderError, StepRefusedError, error_of
 
 StepPhase = Literal["do", "compensate", "try", "confirm", "cancel"]
@@ -27,7 +30,6 @@ _FORWARD = {"do": "do", "compensate": "do", "try": "try", "confirm": "try", "can
 _COMPENSATED = "!compensated"
 _ERASED = "!erased"
 _REFUSED = "!refused "
-_RESULT_LIMIT_BYTES = 1_000_000
 _REFUSAL_LIMIT_BYTES = 16_000
 _GATE_REFRESH_MS = 3_600_000
 
@@ -60,6 +62,9 @@ class StepCall:
 class ExternalContext(StepCall):
     """The context of an external step and its compensation. No result is stored, so it has no `forward`."""
 
+    def __post_init__(self) -> None:
+        """The values come from a `StepCall`, which has checked them."""
+
     @property
     def idempotency_key(self) -> str:
         """An idempotency key (a UUID) for calls to other systems. It is the same in all attempts of a phase,
@@ -78,7 +83,7 @@ class StepContext(ExternalContext):
     """The context of a step with a database.
 
     In the phases `compensate`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or
-    `try`.
+    `try`. It is a struct if that function's return annotation names one.
     """
 
     forward: Any = None
@@ -105,66 +110,65 @@ class Barrier:
         self._table = db.table(schema, "idempotency_record")
         self._scope = participant_scope(name)
 
-    async def run(self, call: StepCall, work: Callable[[StepContext], object]) -> StepOutcome:
-        """Runs `work` in the open transaction, unless the call ran before."""
-        async with self._db.savepoint():  # fails on exit if the work has ended or broken the transaction
-            verdict = await self._enter(call, None if self._db.is_postgres else UNFINISHED)
-            if isinstance(verdict, StepOutcome):
-                if verdict.kind == "nothing":
-                    await self._store_result(call, None)
+    async def run(
+        self, call: StepCall, work: Callable[[StepContext], object], encode: Callable[[object], str | None]
+    ) -> StepOutcome:
+        """Runs `work` in the open transaction, unless the call ran before. `encode` gets its result."""
+        gate = self._gate(call, None if self._db.is_postgres else UNFINISHED)
+        async with self._db.savepoint(gate) as (
+            written,
+            last,
+        ):  # fails if the work has broken the transaction
+            verdict = await self._enter(call, written)
+            if isinstance(verdict, StepOutcome) and verdict.kind == "repeated":
                 return verdict
-            result = await self._db.run_work(lambda: work(verdict))
-            return StepOutcome("done", await self._store_result(call, result))
+            stored = None
+            if isinstance(verdict, StepContext):
+                stored = encode(await run_callback(self._db, partial(work, verdict)))
+                verdict = StepOutcome("done", stored and json.loads(stored))  # as a duplicate receives it
+            if stored is not None or not self._db.is_postgres:
+                text = f"update {self._table} set result = ? where scope = ? and id = ? and phase = ?"
+                last.append(Statement(text, (stored, self._scope, call.saga, _key_of(call, call.phase))))
+            return verdict
 
     async def refuse(self, call: StepCall, refusal: StepRefusedError) -> StepOutcome | None:
         """Records the refusal of a `do` or `try`, after its transaction was rolled back.
 
         A duplicate call may have succeeded since that rollback. In that case, returns the duplicate's result.
         """
-        verdict = await self._enter(call, _encode_refusal(refusal))
+        text, values = self._gate(call, _encode_refusal(refusal))
+        verdict = await self._enter(call, await self._db.run(text, *values))
         return verdict if isinstance(verdict, StepOutcome) else None
 
-    async def _enter(self, call: StepCall, result: str | None) -> StepContext | StepOutcome:
-        """Records the call with `result`. Returns a context if the work must run."""
-        rows: dict[str, str | None] = {"": None}
-        if call.phase in ("compensate", "cancel"):
-            rows[_key_of(call, _FORWARD[call.phase])] = _COMPENSATED
-        rows[_key_of(call, call.phase)] = result
-        written = await self._pass_gate(call, rows)
+    async def _enter(self, call: StepCall, rows: Rows) -> StepContext | StepOutcome:
+        """Takes the rows of `_gate`, and returns a context if the work must run."""
+        written = {key for (key,) in rows}
         if "" not in written:
             raise await self._stale(call)
         is_first = _key_of(call, call.phase) in written
-        found = {} if is_first and call.phase in ("do", "try") else await self._find(call)
-        verdict = _decide(call, is_first, found)
+        if is_first and call.phase in ("do", "try"):
+            return StepContext(call.saga, call.step, call.phase, call.epoch)
+        verdict = _decide(call, is_first, await self._find(call))
         if call.phase in ("compensate", "cancel") and _key_of(call, _FORWARD[call.phase]) in written:
             # This is not an error, because the step may have failed or may still be on its way.
             logging.getLogger("holdfast").warning(
                 "skipping %s, because this database has no record of the step; that is correct if it has"
                 " failed or not arrived, but undo it by hand if it ran in another database, under another"
                 " service name, or before the retention period",
-                _name_of(call),
+                name_of(call),
             )
         return verdict
 
-    async def _pass_gate(self, call: StepCall, rows: Mapping[str, str | None]) -> set[str]:
-        """Locks the saga's row until COMMIT and inserts the missing rows. Returns the written keys."""
+    def _gate(self, call: StepCall, result: str | None) -> Statement:
+        """Locks the saga's row until COMMIT, and records the call with `result`. Selects the written keys."""
+        rows: dict[str, str | None] = {"": None}
+        if call.phase in ("compensate", "cancel"):
+            rows[_key_of(call, _FORWARD[call.phase])] = _COMPENSATED
+        rows[_key_of(call, call.phase)] = result
         values = [
             v for key, result in rows.items() for v in (self._scope, call.saga, key, call.epoch, result)
         ]
-        marks = ", ".join([f"(?, ?, ?, ?, ?, {self._db.now_ms}, {self._retention_ms:d})"] * len(rows))
-        written = await self._db.run(
-            f"insert into {self._table} as present"
-            " (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
-            f" values {marks} on conflict (scope, id, phase) do update set epoch = excluded.epoch,"
-            " retention_ms = case when present.retention_ms < excluded.retention_ms"
-            " then excluded.retention_ms else present.retention_ms end,"
-            " recorded_at_ms = case"
-            f" when present.recorded_at_ms < excluded.recorded_at_ms - {_GATE_REFRESH_MS}"
-            " then excluded.recorded_at_ms else present.recorded_at_ms end"
-            " where present.phase = '' and present.epoch <= excluded.epoch returning phase",
-            *values,
-        )
-        return {key for (key,) in written}
+        return Statement(_gate_text(self._table, self._db.now_ms, self._retention_ms, len(rows)), values)
 
     async def _find(self, call: StepCall) -> dict[str, str | None]:
         phases = {_key_of(call, phase): phase for phase in _FORWARD}
@@ -178,22 +182,25 @@ class Barrier:
         text = f"select epoch from {self._table} where scope = ? and id = ? and phase = ''"
         [(current,)] = await self._db.run(text, self._scope, call.saga)
         return StepOrderError(
-            f"{_name_of(call)}: epoch {call.epoch} is stale, because the current epoch is {current}",
-            details={"subject": _name_of(call), "presented": call.epoch, "current": current},
+            f"{name_of(call)}: epoch {call.epoch} is stale, because the current epoch is {current}",
+            details={"subject": name_of(call), "presented": call.epoch, "current": current},
         )
 
-    async def _store_result(self, call: StepCall, result: object) -> Any:
-        """Stores the result and returns it decoded from JSON, so that duplicates receive the same value."""
-        if result is None and self._db.is_postgres:
-            return None
-        stored = None if result is None else encode_result(call, result)
-        text = f"update {self._table} set result = ? where scope = ? and id = ? and phase = ?"
-        await self._db.run(text, stored, self._scope, call.saga, _key_of(call, call.phase))
-        return json.loads(stored or "null")
 
-
-def encode_result(call: StepCall, result: object) -> str:
-    return encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
+@lru_cache(100)
+def _gate_text(table: str, now_ms: str, retention_ms: int, row_count: int) -> str:
+    marks = ", ".join([f"(?, ?, ?, ?, ?, {now_ms}, {retention_ms:d})"] * row_count)
+    return (
+        f"insert into {table} as present"
+        " (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
+        f" values {marks} on conflict (scope, id, phase) do update set epoch = excluded.epoch,"
+        " retention_ms = case when present.retention_ms < excluded.retention_ms"
+        " then excluded.retention_ms else present.retention_ms end,"
+        " recorded_at_ms = case"
+        f" when present.recorded_at_ms < excluded.recorded_at_ms - {_GATE_REFRESH_MS}"
+        " then excluded.recorded_at_ms else present.recorded_at_ms end"
+        " where present.phase = '' and present.epoch <= excluded.epoch returning phase"
+    )
 
 
 def participant_scope(name: str) -> str:
@@ -207,9 +214,9 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     if not is_first and phase not in found:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
     if any(result == UNFINISHED for other, result in found.items() if other != phase or not is_first):
-        raise unfinished(_name_of(call))
+        raise unfinished(name_of(call))
     if _ERASED in found.values():
-        raise error_of("DATA_ERASED", f"{_name_of(call)}: the step has run, and its result was erased")
+        raise error_of("DATA_ERASED", f"{name_of(call)}: the step has run, and its result was erased")
     if phase in ("do", "try", "confirm"):
         if forward == _COMPENSATED or ("compensate" if phase == "do" else "cancel") in found:
             raise error_of("STEP_COMPENSATED", "the step was already compensated or cancelled")
@@ -229,14 +236,14 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     return StepContext(call.saga, call.step, phase, call.epoch, json.loads(forward))
 
 
-def sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
+def sendable_details(refusal: StepRefusedError, given: object) -> dict[str, Any]:
     """Returns a refusal's details as JSON values, converting others, such as a Decimal, to strings.
 
     If the details cannot be encoded, they are dropped, because the refusal itself must still reach the
     saga.
     """
     try:
-        details: dict[str, Any] = json.loads(json.dumps(refusal.details, default=str))
+        details: dict[str, Any] = json.loads(json.dumps(given, default=_as_json))
         whole = {"reason": refusal.reason, "message": str(refusal.message), "details": details}
         encode_json("refusal of a step", whole, _REFUSAL_LIMIT_BYTES)
     except TypeError, ValueError, RecursionError, InvalidArgumentError:
@@ -245,6 +252,10 @@ def sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
         )
         return {}
     return details
+
+
+def _as_json(value: object) -> object:
+    return write_struct(value) if is_struct(value) else str(value)
 
 
 def _encode_refusal(refusal: StepRefusedError) -> str:
@@ -262,7 +273,7 @@ def _key_of(call: StepCall, phase: str) -> str:
 _PHASE_NOUNS = {"compensate": "compensation", "confirm": "confirmation", "cancel": "cancellation"}
 
 
-def _name_of(call: StepCall) -> str:
+def name_of(call: StepCall) -> str:
     step = f'step "{call.step}" of saga "{call.saga}"'
     noun = _PHASE_NOUNS.get(call.phase)
     return step if noun is None else f"the {noun} of {step}"

@@ -31,6 +31,7 @@ _log = logging.getLogger("holdfast")
 @dataclass(frozen=True)
 class Work:
     """A job or a saga. Completed work has `output`. Failed, cancelled or stuck work has `message`.
+    So does work that waits for a step that its service does not have.
 
     If a step caused the saga to fail, `step` is its name. A refusal also has `reason` and `details`.
     `progress` is the latest value that the work has reported, or None.
@@ -112,9 +113,8 @@ class Calls:
         """
         check("result", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
-        pending = WorkPendingError(
-            f'work "{id}" has not finished within {wait_timeout_ms} ms', outcome="unknown"
-        )
+        late = f'work "{id}" has not finished within {wait_timeout_ms} ms'
+        pending = WorkPendingError(late, outcome="unknown")
         while True:
             try:
                 work = await self.retrying(
@@ -132,6 +132,8 @@ class Calls:
                 )
                 failure.step, failure.reason = work.step, work.reason
                 raise failure
+            if work.message is not None:
+                pending = WorkPendingError(f"{late}: {work.message}", outcome="unknown")
             if ms_until(deadline) == 0:
                 raise pending
             await self._pause(0.25, deadline)  # an overloaded server responds without waiting

@@ -15,8 +15,7 @@ UNSTORABLE = re.compile(r"[\x00\ud800-\udfff]")
 
 def check(subject: str, *results: bool | str) -> None:
     """Raises one CONFIG_INVALID error that lists all failed checks, if there are any."""
-    problems = [result for result in results if isinstance(result, str)]
-    if problems:
+    if results.count(True) < len(results) and (problems := [one for one in results if isinstance(one, str)]):
         raise invalid(subject, *problems)
 
 
@@ -32,6 +31,8 @@ def is_name(name: str, value: object, length_max: int = 200) -> bool | str:
     """
     if not isinstance(value, str) or not value:
         return f"{name} must be a non-empty string"
+    if value.isascii() and len(value) <= length_max and "\0" not in value:
+        return True
     if UNSTORABLE.search(value):
         return f"{name} must not contain a NUL character or a surrogate"
     length = len(value.encode("utf-16-le")) // 2
@@ -93,4 +94,4 @@ def plain(text: str) -> str:
 
 def as_text(name: str | UUID) -> str:
     """Converts a UUID to a string. Other values are returned unchanged, for `is_name` to validate."""
-    return str(name) if isinstance(name, UUID) else name
+    return name if type(name) is str or not isinstance(name, UUID) else str(name)

@@ -8,6 +8,7 @@ from decimal import Decimal
 from typing import Any
 
 from ._json import encode_json
+from ._structs import is_struct
 
 _INPUT_LIMIT_BYTES = 268_435_456
 _TAG = "$holdfast"
@@ -17,21 +18,24 @@ _NEGATIVE_ZERO = re.compile(r"-0\.0(?!\d)")
 _EMPTY_FRACTION = re.compile(r"\.0(?!\d)")
 
 
-def encode(subject: str, value: object, limit_bytes: int) -> str:
+def encode(subject: str, value: object, limit_bytes: int, is_canonical: bool = False) -> str:
     """The codec uses the key `$holdfast` as a type tag, so an object with that key is stored as pairs."""
 
     def escape(members: dict[str, Any]) -> object:
         return {_TAG: "Object", "value": list(members.items())} if _TAG in members else members
 
-    text = encode_json(subject, value, limit_bytes)
+    text = encode_json(subject, value, limit_bytes, is_canonical=is_canonical)
     return encode_json(subject, json.loads(text, object_hook=escape), limit_bytes) if _TAG in text else text
 
 
 def decode(text: str) -> Any:
+    if _TAG not in text:
+        return json.loads(text)
+
     def unescape(members: dict[str, Any]) -> object:
         return dict(members["value"]) if members.get(_TAG) == "Object" else members
 
-    return json.loads(text, object_hook=unescape if _TAG in text else None)
+    return json.loads(text, object_hook=unescape)
 
 
 def hash_of(input: object) -> str:
@@ -41,10 +45,12 @@ def hash_of(input: object) -> str:
 
 def _canonical(subject: str, value: object) -> str:
     """Must match `canonicalJson` in TypeScript, which writes the form of RFC 8785."""
-    text = encode_json(subject, value, _INPUT_LIMIT_BYTES, sort_keys=True)
+    text = encode_json(subject, value, _INPUT_LIMIT_BYTES, is_canonical=True)
     # Python's order of keys differs from that of UTF-16 only for characters above 16 bits.
     if _TAG in text or (not text.isascii() and _ABOVE_16_BITS.search(text)):
-        ordered = json.loads(encode(subject, value, _INPUT_LIMIT_BYTES), object_pairs_hook=_in_utf16_order)
+        # The pairs of an escaped object keep the order of its keys, unless they come from a struct.
+        escaped = encode(subject, value, _INPUT_LIMIT_BYTES, is_canonical=is_struct(value))
+        ordered = json.loads(escaped, object_pairs_hook=_in_utf16_order)
         text = json.dumps(ordered, ensure_ascii=False, separators=(",", ":"))
     return _with_javascript_numbers(text)
 

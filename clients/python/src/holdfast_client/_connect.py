@@ -3,17 +3,18 @@ coroutine.
 """
 
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from functools import wraps
 from typing import Any, Concatenate
 
-from ._coroutines import run_blocking
+from ._checks import check
+from ._coroutines import enter, run_blocking, settle
 from ._database import Database, translated
 from ._driver_errors import is_from
 from ._drivers import Asyncpg, Psycopg, Sqlite
 from ._loan import in_use, target_of
 from ._orms import Django, SqlAlchemy
-from ._turns import take_turn
+from ._turns import Turn, waiting_in_line
 from ._types import AsyncConnection, Connection
 from .errors import UnsupportedError
 
@@ -21,13 +22,16 @@ from .errors import UnsupportedError
 def blocking[**P, T](
     logic: Callable[Concatenate[Database, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Connection, P], T]:
+    """Does what `joined` does, because a generator for each call would add to its CPU time."""
+
     @wraps(logic)
     def call(db: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        async def run() -> T:
-            async with _joined(db, is_async=False) as joined:
-                return await logic(joined, *args, **kwargs)
-
-        return run_blocking(run())
+        with in_use(db):
+            opened = database_of(target_of(db), False)
+            with Turn(opened.identity, False, opened.has_begun) as opened.guard:
+                with translated():
+                    run_blocking(opened.open())
+                return run_blocking(logic(opened, *args, **kwargs))
 
     return call
 
@@ -37,20 +41,31 @@ def awaitable[**P, T](
 ) -> Callable[Concatenate[AsyncConnection, P], Coroutine[Any, Any, T]]:
     @wraps(logic)
     async def call(db: AsyncConnection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        async with _joined(db, is_async=True) as joined:
-            return await logic(joined, *args, **kwargs)
+        async with joined(db, is_async=True) as opened:
+            return await logic(opened, *args, **kwargs)
 
     return call
 
 
 @asynccontextmanager
-async def _joined(given: object, *, is_async: bool) -> AsyncIterator[Database]:
+async def joined(given: object, *, is_async: bool) -> AsyncIterator[Database]:
     with in_use(given):
         db = database_of(target_of(given), is_async)
-        async with take_turn(db.identity, is_async, db.has_begun) as db.guard:
-            with translated():
-                await db.open()
-            yield db
+        async with waiting_in_line(db.identity) if is_async else nullcontext():
+            with Turn(db.identity, is_async, db.has_begun) as db.guard:
+                with translated():
+                    await db.open()
+                yield db
+
+
+async def take_connection(stack: AsyncExitStack, connect: Callable[[], Any], is_async: bool) -> Any:
+    """Enters the context manager that the application's `connect` returns."""
+    manager = connect()
+    if is_async and not hasattr(manager, "__aenter__"):
+        manager = await settle(manager)
+    is_manager = hasattr(manager, "__aenter__" if is_async else "__enter__")
+    check("connect", is_manager or f"must return {'an async' if is_async else 'a'} context manager")
+    return await enter(stack, manager, is_async)
 
 
 def database_of(given: Any, is_async: bool) -> Database:

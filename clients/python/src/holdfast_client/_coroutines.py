@@ -9,10 +9,12 @@ import inspect
 import threading
 import time
 from collections.abc import Coroutine, Iterator
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager
 from typing import Any, cast
 
 from ._checks import invalid
+
+_PLAIN = frozenset([type(None), bool, int, str, list, dict])
 
 
 def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
@@ -24,9 +26,21 @@ def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     raise invalid("holdfast_client", "an asynchronous object was passed to the synchronous API")
 
 
+@contextmanager
+def blocking_block[T](manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
+    """Like `run_blocking`, for a context manager that does not suppress errors."""
+    entered = run_blocking(manager.__aenter__())
+    try:
+        yield entered
+    except BaseException as error:
+        run_blocking(manager.__aexit__(type(error), error, error.__traceback__))
+        raise
+    run_blocking(manager.__aexit__(None, None, None))
+
+
 async def settle(value: Any) -> Any:
     """Awaits `value` if it is awaitable. For methods that are asynchronous only in some libraries."""
-    return await value if inspect.isawaitable(value) else value
+    return await value if type(value) not in _PLAIN and inspect.isawaitable(value) else value
 
 
 async def enter(stack: AsyncExitStack, manager: Any, is_async: bool) -> Any:
@@ -42,29 +56,24 @@ async def sleep(seconds: float, is_async: bool) -> None:
 
 def current_runner() -> object:
     """Returns the current task, or without an event loop the id of the thread."""
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return threading.get_ident()
+    return threading.get_ident() if asyncio._get_running_loop() is None else asyncio.current_task()
 
 
 class InFlight:
-    """Counts the operations that tasks or threads are running."""
+    """Counts the operations that tasks or threads are running, each in a `with` block."""
 
     def __init__(self) -> None:
-        self._tokens: set[object] = set()
+        self._tokens: list[None] = []
 
     @property
     def is_busy(self) -> bool:
         return bool(self._tokens)
 
-    @contextmanager
-    def count(self) -> Iterator[None]:
-        self._tokens.add(token := object())
-        try:
-            yield
-        finally:
-            self._tokens.remove(token)
+    def __enter__(self) -> None:
+        self._tokens.append(None)  # unlike `+=`, this is atomic
+
+    def __exit__(self, *_: object) -> None:
+        self._tokens.pop()
 
     async def drained(self, is_async: bool) -> None:
         while self.is_busy:
@@ -79,6 +88,8 @@ async def finish(result: Any, is_async: bool) -> Any:
     """
     if is_async:
         result = await settle(result)
+    if type(result) in _PLAIN:
+        return result
     if inspect.iscoroutine(result):
         result.close()
     if inspect.isawaitable(result):

@@ -3,13 +3,16 @@
 import inspect
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import cache, lru_cache
 from importlib import import_module
 from itertools import groupby
 from typing import Any
 
 from ._coroutines import settle
 from ._database import Database, Rows, Statement, translated
-from ._driver_errors import is_from
+from ._driver_errors import packages_of
+from ._guards import is_guarded
+from ._libpq import Libpq, libpq_for
 from ._turns import Turn
 from ._watch import watch_asyncpg, watch_psycopg
 from .errors import UnsupportedError
@@ -74,18 +77,56 @@ class Psycopg(_Dbapi):
 
     def __init__(self, given: Any) -> None:
         super().__init__(given)
-        self._is_psycopg2 = is_from(given, "psycopg2")
+        kind: Any = given.__class__
         self._is_in_own_pipeline = False
-        self.is_async = inspect.iscoroutinefunction(given.commit)
+        self._is_psycopg2, self.is_async = _traits_of(kind)
         if "RawCursor" in getattr(given.cursor_factory, "__name__", ""):
             self.placeholder = "$"
 
     def has_begun(self) -> bool:
-        return self.given.info.transaction_status in (_IN_TRANSACTION, _IN_ERROR)
+        return (self.given.info if self._is_psycopg2 else self.given.pgconn).transaction_status in (
+            _IN_TRANSACTION,
+            _IN_ERROR,
+        )
+
+    @property
+    def pool(self) -> object:
+        """`_hooks` marks the connections that an engine of SQLAlchemy has handed out."""
+        return getattr(self.given, "_pool", None) or getattr(self.given, "_holdfast_pool", None)
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self.given.pgconn.pipeline_status)
+
+    @property
+    def driver_connection(self) -> Any:
+        return self.given if self._is_psycopg2 else self.given.pgconn
+
+    def commits_each_statement(self) -> bool:
+        return self._is_autocommit() and not self.has_begun()
 
     async def address(self) -> object:
-        info = self.given.info
-        return info.host, info.port, info.dbname
+        if self._is_psycopg2:
+            return self.given.info.host, self.given.info.port, self.given.info.dbname
+        return self.given.pgconn.host, self.given.pgconn.port, self.given.pgconn.db
+
+    def _libpq(self) -> Libpq | None:
+        """Returns None if the statements must go through a cursor, for example so that a guard sees them."""
+        kind: Any = type(self.given)
+        libpq = None if self._is_psycopg2 else libpq_for(kind)
+        return libpq if libpq is not None and libpq.fits(self.given) and not is_guarded(self) else None
+
+    async def run(self, text: str, *values: object) -> Rows:
+        if not values or (libpq := self._libpq()) is None:
+            return await super().run(text, *values)
+        with translated():
+            return libpq.run(self.given, [*self._take_held_back(), Statement(text, values)])
+
+    async def run_after(self, statements: Sequence[Statement], last: Statement | None) -> Rows:
+        if last is None or (libpq := self._libpq()) is None:
+            return await super().run_after(statements, last)
+        with translated():
+            return libpq.run(self.given, [*statements, last])
 
     async def _watch(self, turn: Turn) -> None:
         if self.is_async:
@@ -117,7 +158,11 @@ class Psycopg(_Dbapi):
             await self.run(_SEPARATOR.join(text for text, _ in statements), *values)
         elif self.is_async or not _has_pipeline():  # another task could get caught in a pipeline
             await _run_joined(self, statements)
-        elif self.given.info.transaction_status == _IN_ERROR:  # psycopg logs a warning if a pipeline fails
+        elif not statements[0].text.startswith("rollback") and (libpq := self._libpq()) is not None:
+            with translated():  # psycopg must see a rollback, after which it discards its prepared statements
+                libpq.run(self.given, statements)
+        # A guard needs the results of its own statements, and psycopg logs a warning if a pipeline fails.
+        elif is_guarded(self) or self.given.info.transaction_status == _IN_ERROR:
             await super().run_all(statements)
         else:
             self._refuse_pipeline()
@@ -131,7 +176,8 @@ class Psycopg(_Dbapi):
     async def _enter(self) -> bool:
         if not self._is_autocommit() or self.has_begun():
             return True
-        await self.run("select 1")  # in `with connection:`, psycopg2 sends BEGIN with the first statement
+        if self._is_psycopg2:
+            await self.run("select 1")  # in `with connection:`, it sends BEGIN with the first statement
         return self.has_begun()
 
 
@@ -147,6 +193,19 @@ class Asyncpg(Database):
 
     def has_begun(self) -> bool:
         return bool(self.given.is_in_transaction())
+
+    @property
+    def pool(self) -> object:
+        connection: Any = self.identity
+        return getattr(getattr(connection._proxy, "_holder", None), "_pool", None)
+
+    @property
+    def is_busy(self) -> bool:
+        connection: Any = self.identity
+        return bool(connection._stmt_exclusive_section._acquired)
+
+    def commits_each_statement(self) -> bool:
+        return not self.has_begun()
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -190,10 +249,29 @@ async def _run_joined(db: Database, statements: Sequence[Statement]) -> None:
             await db.run(_SEPARATOR.join(text for text, _ in group))
 
 
+@lru_cache(100)
+def _traits_of(kind: Any) -> tuple[bool, bool]:
+    """Returns whether a class of connections belongs to psycopg2, and whether it is asynchronous."""
+    is_psycopg2 = "psycopg2" in packages_of(kind)
+    return is_psycopg2, inspect.iscoroutinefunction(kind.commit)
+
+
+@cache
 def _has_pipeline() -> bool:
     """Needs psycopg 3.1 and libpq 14."""
     pipeline = getattr(import_module("psycopg"), "Pipeline", None)
     return pipeline is not None and bool(pipeline.is_supported())
+
+
+def is_idle(connection: Any) -> bool:
+    """Returns whether the connection of any driver is outside a transaction."""
+    if hasattr(connection, "is_in_transaction"):
+        return not connection.is_in_transaction()
+    if hasattr(connection, "in_transaction"):
+        return not connection.in_transaction
+    return (
+        connection if hasattr(connection, "transaction_status") else connection.info
+    ).transaction_status not in (_IN_TRANSACTION, _IN_ERROR)
 
 
 def is_sqlite_autocommit(connection: Any) -> bool:

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from types import FunctionType, TracebackType
 from typing import Any
 
+from ._structs import is_declared_exception
+
 _log = logging.getLogger("holdfast")
 
 # Also match an escaped line break, which appears if an error quotes the `repr` of its cause.
@@ -91,7 +93,9 @@ def _copy_with_causes(error: BaseException) -> BaseException:
             if issubclass(kind, BaseExceptionGroup):
                 copy = kind(_cleaned(original.message), [copy_of(one) for one in original.exceptions])
             else:
-                copy = kind(_cleaned(original))
+                # The fields of an IDL's exception are data, which no erasure could remove from a log.
+                is_data = is_declared_exception(type(original))
+                copy = kind("its fields are not logged" if is_data else _cleaned(original))
             if isinstance(notes := getattr(original, "__notes__", None), list):
                 copy.__notes__ = [_cleaned(note) for note in notes]
             copies[id(original)] = copy.with_traceback(_without_variables(original.__traceback__))

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from ._barrier import StepCall, StepOutcome
-from ._coroutines import run_blocking
+from ._coroutines import blocking_block, run_blocking
 from ._database import DEFAULT_SCHEMA
 from ._inbox import Event
 from ._json import write_json
@@ -132,9 +132,20 @@ class Service[Db](_HttpService[Db, object]):
     ) -> None:
         super().__init__(name, connect, token, schema, retention_ms, idle_timeout_ms)
 
+    def transaction(self) -> AbstractContextManager[Db]:
+        """Use it in place of `pool.connection()` in code that both your clients and your steps call.
+
+        In a step, a handler, `once` or another such block, it yields that transaction's connection, and opens
+        a savepoint. Elsewhere, it takes a connection from `connect`, and commits at the end of the block.
+        Either way, an error rolls the block back, and the block itself must not commit.
+
+        A thread joins only if it has the step's context: start it with `contextvars.copy_context().run`.
+        """
+        return blocking_block(self._block())
+
     def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""
-        return run_blocking(self._run_step(action, call, input, Evidence()))
+        return run_blocking(self._run_directly(action, call, input))
 
     def handle_event(self, event: Event) -> bool:
         """Runs the handler. Returns False for a duplicate or an ignored type. Raises HandlerMissingError."""
@@ -170,9 +181,13 @@ class AsyncService[Db](_HttpService[Db, Awaitable[object]]):
     ) -> None:
         super().__init__(name, connect, token, schema, retention_ms, idle_timeout_ms)
 
+    def transaction(self) -> AbstractAsyncContextManager[Db]:
+        """Like that of the synchronous `Service`, for `async with`."""
+        return self._block()
+
     async def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""
-        return await self._run_step(action, call, input, Evidence())
+        return await self._run_directly(action, call, input)
 
     async def handle_event(self, event: Event) -> bool:
         """Runs the handler. Returns False for a duplicate or an ignored type. Raises HandlerMissingError."""

@@ -6,29 +6,33 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from ._callbacks import run_callback
 from ._checks import TEN_YEARS_MS, check, invalid, is_count, is_name
 from ._commits import UNFINISHED, unfinished
-from ._database import DEFAULT_SCHEMA, Database
+from ._database import DEFAULT_SCHEMA, Database, Statement
+from ._declared_types import DeclaredType, parameter_type
 from ._json import copy_json
 from ._keys import key_of
 from ._schema import begin_write, check_version
+from ._structs import is_struct, write_struct
 from ._tracing import continue_trace, trace_in
-from .errors import InvalidEventError
+from .errors import InvalidArgumentError, InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
 _TYPE_MARK = "type:"
 
 
 @dataclass(frozen=True)
-class Event:
+class Event[Data = Any]:
     """A published event. `topic`, `type` and `id` identify it.
 
-    `key` only determines the order, and many events can share it.
+    `key` only determines the order, and many events can share it. A handler that annotates its parameter as
+    `Event[Order]` receives `data` as that struct of its Thrift IDL.
     """
 
     topic: str
     type: str
-    data: Any
+    data: Data
     id: str
     key: str | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -81,7 +85,10 @@ async def handle(
     """
     check("handle", isinstance(event, Event) or "event must be an Event")
     with event_span(event, consumer):
-        return await handle_once(db, event, work, consumer=consumer, retention_ms=retention_ms, schema=schema)
+        declared = parameter_type(work, 0, is_wrapped=True)
+        return await handle_once(
+            db, event, work, declared, consumer=consumer, retention_ms=retention_ms, schema=schema
+        )
 
 
 def event_span(event: Event, consumer: str) -> AbstractContextManager[None]:
@@ -101,6 +108,7 @@ async def handle_once(
     db: Database,
     event: Event,
     work: Callable[[Event], object],
+    declared: DeclaredType | None,
     *,
     consumer: str,
     retention_ms: int,
@@ -113,37 +121,47 @@ async def handle_once(
     table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
     first_mark = type_mark if db.is_postgres else UNFINISHED
 
-    async def insert(record_id: str) -> str | None:
-        """Returns None if the record is new, and otherwise its result."""
-        # A concurrent duplicate blocks on the primary key until this transaction ends.
-        if await db.run(
+    def insert(record_id: str) -> Statement:
+        """A concurrent duplicate blocks on the primary key until this transaction ends."""
+        return Statement(
             f"insert into {table} (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
             f" values (?, ?, ?, 0, ?, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
-            *(scope, record_id, event.topic, first_mark, retention_ms),
-        ):
-            return None
+            (scope, record_id, event.topic, first_mark, retention_ms),
+        )
+
+    async def read(record_id: str) -> str:
         rows = await db.run(f"select result from {table} {where}", scope, record_id, event.topic)
         return str(rows[0][0] or "") if rows else ""
 
     await begin_write(db, "handle", schema)
-    async with db.savepoint():
+    async with db.savepoint(insert(event.id)) as (is_new, _):
         record_id = event.id
-        stored = await insert(record_id)
+        stored = None if is_new else await read(record_id)
         if stored is not None and stored.startswith(_TYPE_MARK) and stored != type_mark:
             record_id = key_of(f"{event.id}\0{event.type}")  # as in event-records.ts
-            stored = await insert(record_id)
+            text, values = insert(record_id)
+            stored = None if await db.run(text, *values) else await read(record_id)
         if stored == UNFINISHED:
             raise unfinished("the handler of this event")
         if stored is None:
-            # Pass a copy, so that a retry after a rollback does not see changes that `work` made to the
-            # event.
-            copied = replace(event, data=copy_json(event.data), headers=dict(event.headers))
-            await db.run_work(lambda: work(replace(copied, consumer=consumer, record_id=record_id)))
+            data, headers = _read_data(event, declared), dict(event.headers)
+            copied = replace(event, data=data, headers=headers, consumer=consumer, record_id=record_id)
+            await run_callback(db, lambda: work(copied))
             if first_mark == UNFINISHED:
                 await db.run(
                     f"update {table} set result = ? {where}", type_mark, scope, record_id, event.topic
                 )
     return stored is None
+
+
+def _read_data(event: Event, declared: DeclaredType | None) -> Any:
+    """Returns a new value, so that a retry after a rollback does not see the handler's changes to it."""
+    if declared is None:
+        return write_struct(event.data) if is_struct(event.data) else copy_json(event.data)
+    try:
+        return declared.read(f'data of the event "{event.type}"', event.data)
+    except InvalidArgumentError as error:
+        raise InvalidEventError(error.message) from None
 
 
 async def prune_handled(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> int:

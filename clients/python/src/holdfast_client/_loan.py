@@ -15,15 +15,15 @@ The recall waits for the statements in flight, and rolls back the nested transac
 """
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from functools import cache
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import cache, lru_cache
 from importlib import import_module
-from types import AsyncGeneratorType, GeneratorType
+from types import AsyncGeneratorType, BuiltinMethodType, GeneratorType, MethodType
 from typing import Any, Literal
 
 from ._coroutines import InFlight, current_runner, settle
-from ._driver_errors import is_from, is_read_only, refusal_in, store_error
+from ._driver_errors import is_from, is_read_only, packages_of, refusal_in, store_error
 from .errors import TransactionStateError, UnsupportedError
 
 _LIBRARIES = ("django", "sqlalchemy", "psycopg", "psycopg2", "asyncpg", "sqlite3")
@@ -48,6 +48,10 @@ class Loan:
         """The error of a write that this database has refused. The call fails even if it was caught."""
         self.has_work_failed = False
 
+    @property
+    def is_lent(self) -> bool:
+        return self._state == "lent"
+
     def lend(self, value: Any) -> Any:
         """Returns the cached stand-in for a value that can send statements, and other values unchanged."""
         if id(value) not in self._stand_ins and _can_send(value):
@@ -57,7 +61,8 @@ class Loan:
     async def work_ended(self, has_failed: bool) -> None:
         self._state = "recalled"
         self.has_work_failed = has_failed
-        await self._in_flight.drained(self._is_async)
+        if self._in_flight.is_busy:
+            await self._in_flight.drained(self._is_async)
         while self.open_blocks:
             error = _too_late()
             with suppress(Exception):  # a broken transaction fails at Holdfast's next statement
@@ -69,31 +74,15 @@ class Loan:
         self._state = "ended"
         self._stand_ins.clear()
 
-    @contextmanager
-    def noting_refusals(self) -> Iterator[None]:
-        # SQLite may have rolled back, so another write could commit by itself.
-        if self._state == "lent" and is_from(self.refusal, "sqlite3"):
-            raise store_error("STORE_UNAVAILABLE") from self.refusal
-        try:
-            yield
-        except Exception as error:
-            # A read-only server rejects Holdfast's record before the function runs.
-            if not is_read_only(error):
-                self.refusal = self.refusal or refusal_in(error)
-            raise
+    def use(self) -> _Use:
+        """Surrounds a use of the connection, which fails if it comes too late."""
+        return _Use(self, holds=True, notes=True)
 
-    @contextmanager
-    def use(self) -> Iterator[None]:
-        with self.hold(), self.noting_refusals():
-            yield
+    def hold(self) -> _Use:
+        return _Use(self, holds=True, notes=False)
 
-    @contextmanager
-    def hold(self) -> Iterator[None]:
-        # Count first, so that a recall in another thread either waits for this use or rejects it.
-        with self._in_flight.count():
-            if self._state == "ended" or (self._state == "recalled" and current_runner() != self._owner):
-                raise _too_late()
-            yield
+    def noting_refusals(self) -> _Use:
+        return _Use(self, holds=False, notes=True)
 
     def call(self, stand_in: Any, name: str, *args: Any, **kwargs: Any) -> Any:
         target = stand_in._holdfast_target
@@ -125,6 +114,30 @@ class Loan:
         return _stand_in_for(result, self) if _can_send(result) else result
 
 
+class _Use:
+    def __init__(self, loan: Loan, *, holds: bool, notes: bool) -> None:
+        self._loan, self._holds, self._notes = loan, holds, notes
+
+    def __enter__(self) -> None:
+        loan = self._loan
+        # SQLite may have rolled back, so another write could commit by itself.
+        if self._notes and loan.refusal is not None and loan.is_lent and is_from(loan.refusal, "sqlite3"):
+            raise store_error("STORE_UNAVAILABLE") from loan.refusal
+        if self._holds:
+            # Count first, so that a recall in another thread either waits for this use or rejects it.
+            loan._in_flight.__enter__()
+            if loan._state != "lent" and (loan._state == "ended" or current_runner() != loan._owner):
+                loan._in_flight.__exit__()
+                raise _too_late()
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        # A read-only server rejects Holdfast's record before the function runs.
+        if self._notes and isinstance(error, Exception) and not is_read_only(error):
+            self._loan.refusal = self._loan.refusal or refusal_in(error)
+        if self._holds:
+            self._loan._in_flight.__exit__()
+
+
 def target_of(value: Any) -> Any:
     return value._holdfast_target if isinstance(value, _StandIn) else value
 
@@ -149,7 +162,7 @@ class _StandIn:
         loan, value = self._holdfast_loan, getattr(self._holdfast_target, name)
         if name == "cursor" and is_from(self._holdfast_target, "psycopg2"):
             return lambda *args, **kwargs: _psycopg2_cursor(self, *args, **kwargs)
-        if not inspect.ismethod(value) and not inspect.isbuiltin(value):
+        if not isinstance(value, (MethodType, BuiltinMethodType)):
             return loan.lend(value)
 
         def method(*args: Any, **kwargs: Any) -> Any:
@@ -158,7 +171,7 @@ class _StandIn:
         async def async_method(*args: Any, **kwargs: Any) -> Any:
             return await method(*args, **kwargs)
 
-        return async_method if inspect.iscoroutinefunction(value) else method
+        return async_method if _is_async(getattr(value, "__func__", None)) else method
 
     def __setattr__(self, name: str, value: object) -> None:
         with self._holdfast_loan.use():
@@ -244,23 +257,30 @@ def _make_inspectable(stand_in_class: type, kind: type) -> None:
         registry[stand_in_class] = inspector
 
 
-def _can_send(value: object) -> bool:
-    kind = value.__class__
-    if kind in (GeneratorType, AsyncGeneratorType) or kind.__module__ == "contextlib":
-        return True
-    if not is_from(value, *_LIBRARIES) or hasattr(kind, "__mapper__"):
-        return False
-    is_django_connection = is_from(value, "django") and hasattr(value, "ensure_connection")  # or its proxy
-    return is_django_connection or any(hasattr(kind, name) for name in _SENDS)
+_is_async = lru_cache(1_000)(inspect.iscoroutinefunction)
 
 
-def _is_connection(value: object) -> bool:
-    kind = value.__class__
-    return (
-        _can_send(value)
-        and any(hasattr(kind, name) for name in ("cursor", "begin_nested"))
-        and (hasattr(kind, "commit") or hasattr(kind, "transaction"))
+def _can_send(value: Any) -> bool:
+    """The class of Django's proxy lacks the members of a connection."""
+    return _role_of(value.__class__) is not None or (
+        type(value).__name__ == "ConnectionProxy" and is_from(value, "django")
     )
+
+
+def _is_connection(value: Any) -> bool:
+    return _role_of(value.__class__) == "connection"
+
+
+@lru_cache(1_000)
+def _role_of(kind: Any) -> Literal["connection", "sender"] | None:
+    def has(*names: str) -> bool:
+        return any(hasattr(kind, name) for name in names)
+
+    if kind in (GeneratorType, AsyncGeneratorType) or kind.__module__ == "contextlib":
+        return "sender"
+    if packages_of(kind).isdisjoint(_LIBRARIES) or has("__mapper__") or not has(*_SENDS):
+        return None
+    return "connection" if has("cursor", "begin_nested") and has("commit", "transaction") else "sender"
 
 
 def _psycopg2_cursor(stand_in: Any, name: Any = None, cursor_factory: Any = None, **options: Any) -> Any:

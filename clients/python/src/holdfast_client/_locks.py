@@ -10,24 +10,43 @@ import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import nullcontext
 from functools import wraps
-from typing import Any, cast
+from typing import Any, Literal, NamedTuple, cast
 
 from ._calls import DURATION_MAX_MS, Calls, ms_until
 from ._checks import check, is_count, is_name
 from ._coroutines import finish, run_blocking
-from ._until_commit import current_work
-from .errors import HoldfastError, LockLostError, LockNotAcquiredError, Outcome
+from ._database import Database
+from ._drivers import is_idle
+from ._fence_row import Grant
+from ._fenced_databases import FencedDatabase
+from ._guards import outside
+from ._holding import Holding
+from ._until_commit import current_callback, wait_for_turn
+from .errors import HoldfastError, LockLostError, LockNotAcquiredError, Outcome, StaleFenceError
 
 _log = logging.getLogger("holdfast")
 # A safety margin. The client treats a lock as lost when only this fraction of its TTL remains.
 _RESERVE = 0.1
 
 
-class Lock:
-    """A held lock. Pass it to `check_fence` in each transaction that begins under it."""
+_NO_FENCE = (
+    "pass the pool, engine or Django connection that the lock protects as `fence` of the Client, so that a"
+    " former holder cannot write; pass fence=False if there is none, or if you call check_fence"
+)
 
-    def __init__(self, calls: Calls, held: Any, sent_at: float) -> None:
+
+class Fence(NamedTuple):
+    database: FencedDatabase | Literal[False] | None
+    """None if the application has not said whether there is one."""
+    schema: str
+
+
+class Lock:
+    """A held lock. `token` is its fencing token."""
+
+    def __init__(self, calls: Calls, held: Any, sent_at: float, schema: str) -> None:
         self.name: str = held.name
         self.token: int = held.token
         self.holder: str = held.holder
@@ -39,6 +58,10 @@ class Lock:
         self._is_leaving = False
         self._task: asyncio.Task[None] | None = None
         self._pid = os.getpid()
+        grant = Grant(
+            held.name, held.token, held.holder, held.engine, held.scope, bool(held.mayRestartTokens)
+        )
+        self._holding = Holding(grant, schema, self._confirm, lambda: self._valid_until)
 
     def is_held(self) -> bool:
         """Checks the lease against the local clock. Once the result is False, it stays False."""
@@ -76,6 +99,13 @@ class Lock:
             if self.is_held():
                 self._valid_until = max(self._valid_until, sent_at + valid_ms / 1_000)
 
+    async def _confirm(self) -> bool:
+        try:
+            await self._calls.call("renewLock", held=self._held)
+        except LockLostError:
+            return False
+        return True
+
     async def _wait(self, seconds: float) -> bool:
         if self._calls.connections.is_async:
             await asyncio.sleep(seconds)
@@ -85,6 +115,7 @@ class Lock:
 
     async def _leave(self) -> bool:
         """Releases the lock. Returns whether it was held until now."""
+        self._holding.end()
         if self._pid != os.getpid():
             return True  # a forked child must not release the lock of its parent
         was_held, self._is_leaving = self.is_held(), True
@@ -106,7 +137,9 @@ class Lock:
 class _Guard:
     """Acquires the lock separately for each block or call, so that threads and tasks can share one guard."""
 
-    def __init__(self, calls: Calls, name: str, ttl_ms: int | None, wait_timeout_ms: int | None) -> None:
+    def __init__(
+        self, calls: Calls, name: str, ttl_ms: int | None, wait_timeout_ms: int | None, fence: Fence
+    ) -> None:
         check(
             "lock",
             is_name("name", name),
@@ -115,6 +148,7 @@ class _Guard:
         )
         self._calls = calls
         self._name = name
+        self._fence = fence
         self._ttl_ms = ttl_ms
         self._wait_seconds = math.inf if wait_timeout_ms is None else wait_timeout_ms / 1_000
         # There are several entries only if a block still runs after it has lost the lock.
@@ -122,9 +156,18 @@ class _Guard:
 
     async def _enter(self, caller: object) -> Lock:
         deadline = time.monotonic() + self._wait_seconds
-        work = current_work(self._calls.connections.is_async)
-        wait_ms = None if self._wait_seconds == math.inf else round(self._wait_seconds * 1_000)
-        must_fence = work is not None and await work.wait_for_turn(self._name, wait_ms)
+        database, schema = self._fence
+        callback = current_callback(self._calls.connections.is_async)
+        check("lock", database is not None or callback is not None or _NO_FENCE)
+        turn = nullcontext() if callback is None else callback.turn
+        must_record = False
+        with outside():
+            if (db := callback.db if callback else await _open_transaction(database)) is not None:
+                wait_ms = None if self._wait_seconds == math.inf else round(self._wait_seconds * 1_000)
+                async with turn:
+                    must_record = await wait_for_turn(
+                        db, db.schema if callback else schema, self._name, wait_ms
+                    )
         while True:
             is_last = deadline - time.monotonic() <= DURATION_MAX_MS / 1_000
             try:
@@ -138,8 +181,12 @@ class _Guard:
             raise lock._lost("not-applied")
         lock._start()
         try:
-            if work is not None and must_fence:
-                await work.fence(lock)
+            if callback is None and database:
+                await lock._holding.begin(database, ms_until(deadline))
+            elif callback is not None and must_record:
+                with outside():
+                    async with turn:
+                        await lock._holding.record(callback.db, callback.db.schema)
         except BaseException:
             await lock._leave()
             raise
@@ -152,15 +199,23 @@ class _Guard:
         held = await self._calls.call(
             "acquireLock", name=self._name, ttlMs=self._ttl_ms, waitTimeoutMs=ms_until(deadline), owner=owner
         )
-        return Lock(self._calls, held, sent_at)
+        return Lock(self._calls, held, sent_at, self._fence.schema)
 
-    async def _exit(self, caller: object, has_failed: bool) -> None:
+    async def _exit(self, caller: object, failure: type[BaseException] | None) -> None:
         # Fall back to the oldest entry, because a framework may enter a block in one thread or task, and
         # leave it in another.
         entry = next((entry for entry in self._entered[::-1] if entry[0] == caller), self._entered[0])
         self._entered.remove(entry)
-        if not await entry[1]._leave() and not has_failed:
-            raise entry[1]._lost("unknown")
+        lock = entry[1]
+        try:
+            if lock._pid == os.getpid() and issubclass(failure or Exception, Exception):
+                await lock._holding.keep_open_transactions()
+        except StaleFenceError as error:  # even after another error, which the caller may catch, and commit
+            raise lock._lost("unknown") from error
+        finally:
+            was_held = await lock._leave()
+        if not was_held and failure is None:
+            raise lock._lost("unknown")
 
 
 class LockGuard(_Guard):
@@ -168,7 +223,7 @@ class LockGuard(_Guard):
         return run_blocking(self._enter(threading.get_ident()))
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        run_blocking(self._exit(threading.get_ident(), kind is not None))
+        run_blocking(self._exit(threading.get_ident(), kind))
 
     def __call__[**P, T](self, work: Callable[P, T]) -> Callable[P, T]:
         check("lock", not inspect.iscoroutinefunction(work) or "an async function needs AsyncClient.lock")
@@ -187,7 +242,7 @@ class AsyncLockGuard(_Guard):
         return await self._enter(asyncio.current_task())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._exit(asyncio.current_task(), kind is not None)
+        await self._exit(asyncio.current_task(), kind)
 
     def __call__[**P, T](self, work: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         _refuse_generator(work)
@@ -198,6 +253,11 @@ class AsyncLockGuard(_Guard):
                 return cast(T, await finish(work(*args, **kwargs), is_async=True))
 
         return locked
+
+
+async def _open_transaction(database: FencedDatabase | Literal[False] | None) -> Database | None:
+    db = await database.own_connection() if database else None
+    return None if db is None or is_idle(db.driver_connection) else db
 
 
 def _refuse_generator(work: object) -> None:

@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import os
 import uuid
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -119,7 +120,7 @@ def _row_of(topic: str, event: NewEvent, limit_bytes: int, retention_ms: int | N
     """`place` tells the reader of an error which event of a list is meant."""
     is_number = isinstance(event.key, int) and not isinstance(event.key, bool)
     key = str(int(event.key)) if is_number else as_text(cast(str, event.key))
-    id = as_text(uuid.uuid4() if event.id is None else event.id)
+    id = as_text(_random_id() if event.id is None else event.id)
     check(
         f"publish{place}",
         is_name("type", event.type),
@@ -138,15 +139,25 @@ async def _add(db: Database, call: str, topic: str, rows: Mapping[str, Row], ord
     """`rows` has the row for each `place` of `_row_of`."""
     await begin_write(db, call, schema)
     named = [(place, row.id, row.payload) for place, row in rows.items() if not row.has_random_id]
-    await note_published(db, topic, named)
+    if named:
+        await note_published(db, topic, named)
     # A Session's pending changes must lock their rows before an event gets its sequence number.
     await db.flush()
     await insert_rows(db, schema, list(rows.values()), locks_keys=order == "commit")
 
 
+def _random_id() -> str:
+    """Returns what `str(uuid.uuid4())` does, in a third of the time."""
+    digits = os.urandom(16).hex()
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
+
+
 def _headers(
     subject: str, headers: Mapping[str, str] | None, retention_ms: int | None, person: str | None
 ) -> str | None:
+    if headers is None and retention_ms is None and person is None and not active_trace():
+        return None
     if headers is None:
         headers = {}
     if not isinstance(headers, Mapping) or not all(isinstance(value, str) for value in headers.values()):

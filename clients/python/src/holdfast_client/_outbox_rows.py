@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-import struct
+import sys
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import NamedTuple
@@ -12,6 +12,7 @@ from ._database import Database
 
 _OUTBOX = "default"
 _PARTITIONS = 16
+_UTF16 = "utf-16-le" if sys.byteorder == "little" else "utf-16-be"
 _BATCH_CHARACTERS = 16_000_000
 _COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
 _TYPES = ("text", "integer", "text", "text", "text", "text", "text")
@@ -42,8 +43,9 @@ async def insert_rows(db: Database, schema: str, rows: Sequence[Row], *, locks_k
     if ready and locks_keys and db.is_postgres:
         # Lock before the insert, so that a key's next message gets its sequence number after this COMMIT.
         await _lock_keys(db, ready)
-    for batch in _in_batches([row for row in rows if row.is_delayed]):
-        await _insert_delayed(db, schema, batch)
+    if len(ready) < len(rows):
+        for batch in _in_batches([row for row in rows if row.is_delayed]):
+            await _insert_delayed(db, schema, batch)
     for batch in _in_batches(ready):
         await _insert_ready(db, schema, batch)
 
@@ -116,7 +118,7 @@ def _in_batches(rows: Sequence[Row]) -> Iterator[list[Row]]:
 def _partition_of(key: str) -> int:
     """Must match `partitionOf` in TypeScript: FNV-1a over UTF-16 code units, then a multiplicative mix."""
     value = 0x811C9DC5
-    for (unit,) in struct.iter_unpack("<H", key.encode("utf-16-le")):
+    for unit in memoryview(key.encode(_UTF16)).cast("H"):
         value = ((value ^ unit) * 0x01000193) & 0xFFFFFFFF
     value = ((value ^ (value >> 15)) * 0x2C1B3C6D) & 0xFFFFFFFF
     return (value ^ (value >> 13)) % _PARTITIONS

@@ -1,4 +1,4 @@
-"""Decides how a service responds to a failed call. docs/reference/participants.md has the table of outcomes.
+"""Decides how a service responds to a failed call. docs/services/participants.md has the table of outcomes.
 
 The rules are those of outage.ts in TypeScript, and the build generates their lists in errors.json.
 """
@@ -6,20 +6,24 @@ The rules are those of outage.ts in TypeScript, and the build generates their li
 import logging
 from dataclasses import dataclass
 
+from ._callbacks import stray_write_in
 from ._driver_errors import RULES, causes_of, code_of, sqlstate_of
 from ._error_text import log_failure
+from ._structs import is_declared_exception, is_instance_of
 from .errors import (
     HandlerMissingError,
     HoldfastError,
     InvalidEventError,
     StepOrderError,
     StepRefusedError,
+    TransactionConflictError,
     TransactionStateError,
     UnavailableError,
     error_of,
 )
 
 _LOSSES_KEPT = 10_000
+_TEMPORARY = {*RULES["outages"], *TransactionConflictError.codes, *UnavailableError.codes}
 
 
 @dataclass
@@ -36,6 +40,8 @@ class Evidence:
     """True if the connection still answered after the handler had raised."""
     is_refused: bool = False
     """True if the call's own database has refused a write, for example because its disk is full."""
+    final: tuple[Exception, HoldfastError] | None = None
+    """An error about the call's own input or result, which no retry can fix, and the response to it."""
 
 
 class Outcomes:
@@ -46,6 +52,9 @@ class Outcomes:
         """Returns the error to report. The message of an unexpected error is logged, but never returned."""
         if isinstance(error, HoldfastError) and _is_verdict(error, evidence):
             return error
+        if evidence.final is not None and evidence.final[0] is error:
+            log_failure(logging.ERROR, error, "%s failed, and is not retried", evidence.subject)
+            return evidence.final[1]
         # The caller retries forever after this response, so use it only for temporary errors.
         if self._is_outage(error, evidence):
             message = "%s found its database busy or unavailable, and will be retried"
@@ -57,7 +66,10 @@ class Outcomes:
         # The call's record may have committed with a part of its writes, so a retry would report a success.
         if isinstance(error, TransactionStateError) and error.outcome == "unknown":
             return error_of("TRANSACTION_ENDED", error.message, "unknown")
-        return error_of("STEP_FAILED", "the log of the service has the cause", "unknown")
+        if stray := stray_write_in(error):
+            return error_of("STEP_FAILED", stray.message, "unknown")
+        raised = f"it raised {type(error).__name__}; " if is_declared_exception(type(error)) else ""
+        return error_of("STEP_FAILED", f"{raised}the log of the service has the cause", "unknown")
 
     def _is_outage(self, error: Exception, evidence: Evidence) -> bool:
         losses = self._losses.pop(evidence.subject, 0) + 1
@@ -76,6 +88,15 @@ class Outcomes:
             self._losses.clear()
         self._losses[evidence.subject] = losses
         return losses < int(RULES["losses_max"])
+
+
+def is_declared_refusal(error: Exception, retried: tuple[type[Exception], ...]) -> bool:
+    """Many handlers wrap any error in an exception of their IDL, but a deadlock is no refusal."""
+    return (
+        is_declared_exception(type(error))
+        and not any(is_instance_of(error, kind) for kind in retried)
+        and all(code_of(cause) not in _TEMPORARY for cause in causes_of(error))
+    )
 
 
 def _is_verdict(error: HoldfastError, evidence: Evidence) -> bool:

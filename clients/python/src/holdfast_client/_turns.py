@@ -18,7 +18,7 @@ marks a task as inside, so synchronous libraries do not report.
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, nullcontext
 from contextvars import ContextVar
 from weakref import WeakValueDictionary
 
@@ -49,6 +49,21 @@ class Turn:
         self._thread = threading.get_ident()
         self._has_savepoint = False
         self._has_failed = False
+
+    def __enter__(self) -> Turn:
+        _turns_around(*self.connections.values())
+        self._token = _inside.set((*_inside.get(), self))
+        _open.add(self)
+        try:
+            self.refuse_other_threads()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _open.discard(self)
+        _inside.reset(self._token)
 
     def begin_savepoint(self) -> None:
         self._has_savepoint = True
@@ -88,7 +103,7 @@ class _Queue:
     @asynccontextmanager
     async def first(self) -> AsyncIterator[None]:
         failures, must_wait = self._failures, self._calls.is_busy
-        with self._calls.count():
+        with self._calls:
             try:
                 # The wait needs a limit, because the call that has its turn may be waiting for this one.
                 await asyncio.wait_for(self._lock.acquire(), _WAIT_SECONDS if must_wait else None)
@@ -110,21 +125,12 @@ class _Queue:
 
 
 @asynccontextmanager
-async def take_turn(
-    connection: object, is_async: bool, is_in_transaction: Callable[[], bool]
-) -> AsyncIterator[Turn]:
+async def waiting_in_line(connection: object) -> AsyncIterator[None]:
+    """For asyncio. Begin the call's `Turn` inside the block."""
     parent = next((turn for turn in reversed(_turns_around(connection)) if turn in _open), None)
-    async with AsyncExitStack() as stack:
-        if is_async:
-            if parent is not None:
-                stack.enter_context(parent.in_flight.count())
-            await stack.enter_async_context(_queues.setdefault((id(connection), parent), _Queue()).first())
-        turn = Turn(connection, is_async, is_in_transaction)
-        stack.callback(_inside.reset, _inside.set((*_inside.get(), turn)))
-        _open.add(turn)
-        stack.callback(_open.discard, turn)
-        turn.refuse_other_threads()
-        yield turn
+    with nullcontext() if parent is None else parent.in_flight:
+        async with _queues.setdefault((id(connection), parent), _Queue()).first():
+            yield
 
 
 @contextmanager
@@ -135,7 +141,7 @@ def statement(connection: object) -> Iterator[None]:
     others = [turn for turn in turns if turn not in around]
     with ExitStack() as stack:
         for turn in turns:
-            stack.enter_context(turn.in_flight.count())
+            stack.enter_context(turn.in_flight)
         for turn in others:
             turn.has_bystanders = True
         try:
@@ -160,7 +166,9 @@ async def take_from_pool(take: Callable[[], Awaitable[object]]) -> object:
 
 def _turns_around(connection: object) -> list[Turn]:
     """Returns the calls that this task is inside. Raises an error if it may no longer use the connection."""
-    turns = [turn for turn in _inside.get() if turn in _open or not turn.is_returned()]
+    if not (inside := _inside.get()):
+        return []
+    turns = [turn for turn in inside if turn in _open or not turn.is_returned()]
     around = [turn for turn in turns if id(connection) in turn.connections]
     for turn in around:
         turn.refuse_if_late()

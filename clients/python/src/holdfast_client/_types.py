@@ -15,7 +15,16 @@ class _TypedDict(Protocol):
 
 type Json = bool | int | float | str | Sequence[Json] | Mapping[str, Json] | _TypedDict | None
 
-type Payload = Json | UUID | Decimal | date | time | Sequence[Payload] | Mapping[str, Payload]
+
+class Struct(Protocol):
+    """A struct, a union or an exception that thriftpy2 has loaded from an IDL."""
+
+    thrift_spec: ClassVar[dict[int, Any]]
+
+
+type Value = Json | Struct | Sequence[Value] | Mapping[str, Value]
+
+type Payload = Value | UUID | Decimal | date | time | Sequence[Payload] | Mapping[str, Payload]
 """A value for another service, which receives a UUID, a Decimal, a date or a time as a string."""
 
 

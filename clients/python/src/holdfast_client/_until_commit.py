@@ -1,99 +1,66 @@
-"""Makes a lock that is acquired inside `once`, a handler or a step protect its transaction until the commit.
+"""Makes a lock that is acquired inside a transaction that Holdfast knows protect it until the commit.
 
-The application may commit long after its function has returned, and Holdfast does not see that. So the
+The application may commit long after it has released the lock, and Holdfast does not see that. So the
 transaction takes two locks of PostgreSQL, which end with it:
 
 - An advisory lock on the name, before it asks for the distributed lock. Other transactions wait there, where
   PostgreSQL detects deadlocks, and this one can take the distributed lock again.
 - The row of the fence. Holders that acquired the lock before their transaction wait there.
 
-SQLite needs neither, because the transaction already has the write lock. Above read committed, waiting would
-not refresh the snapshot, and PostgreSQL itself prevents lost updates.
+On SQLite, the transaction has the only write lock, so it needs no advisory lock.
 """
 
-import asyncio
 import hashlib
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
-from typing import TYPE_CHECKING
 
-from ._fence_row import FencedLock, store_token
-from .errors import LockNotAcquiredError
-
-if TYPE_CHECKING:
-    from ._database import Database
+from ._callbacks import Callback
+from ._database import Database
+from ._guards import guards
+from ._holding import refuse_older_snapshot, still_open
 
 _LOCK_TIMEOUT_MAX_MS = 2**31 - 1
-_work: ContextVar[RunningWork | None] = ContextVar("holdfast_work", default=None)
+
+# A DO block takes no parameters, so they are passed as settings. A timeout leaves the transaction usable.
+_WAIT = """
+    do $$
+    declare before text default current_setting('lock_timeout');
+    begin
+      perform set_config('lock_timeout', current_setting('holdfast.lock_timeout'), true);
+      perform pg_advisory_xact_lock(current_setting('holdfast.lock_key')::bigint);
+      perform set_config('lock_timeout', before, true);
+    exception when lock_not_available then null;
+    end $$"""
 
 
-class RunningWork:
-    """One call of the application's function in a transaction on PostgreSQL."""
-
-    def __init__(self, db: Database) -> None:
-        self.db = db
-        self.thread = threading.get_ident()
-        self.has_ended = False
-        self._turn = asyncio.Lock()  # tasks share the connection
-
-    async def wait_for_turn(self, name: str, wait_ms: int | None) -> bool:
-        """Takes the advisory lock. Returns whether `fence` must follow."""
-        digest = hashlib.sha256(f"holdfast lock {self.db.schema} {name}".encode()).digest()
-        key = f"({int.from_bytes(digest[:8], 'big', signed=True)})::bigint"
-        take = (
-            f"select pg_try_advisory_xact_lock({key}), has_table_privilege(oid, 'update')"
-            " from pg_catalog.pg_class where relname = 'holdfast_fence'"
-            " and relnamespace = (select oid from pg_catalog.pg_namespace where nspname = ?)"
-            " and current_setting('transaction_isolation') = 'read committed'"
-        )
-        async with self._turn:
-            rows = await self.db.run(take, self.db.schema)
-            if rows and not rows[0][0] and wait_ms != 0:
-                await self.db.run(_wait_statement(key, wait_ms))
-                rows = await self.db.run(take, self.db.schema)
-        if rows and not rows[0][0]:
-            raise LockNotAcquiredError(
-                f'lock "{name}" was not acquired, because the transaction of its last holder is still open',
-                code="LOCK_NOT_ACQUIRED",
-                details={"name": name},
-            )
-        return bool(rows and rows[0][1])
-
-    async def fence(self, lock: FencedLock) -> None:
-        async with self._turn:
-            await store_token(self.db, self.db.schema, lock, expires=True)
-
-
-@contextmanager
-def running_work(db: Database) -> Iterator[None]:
-    work = RunningWork(db)
-    token = _work.set(work if db.is_postgres else _work.get())
-    try:
-        yield
-    finally:
-        work.has_ended = True  # a task inherits the variable, and may outlive the work
-        _work.reset(token)
-
-
-def current_work(is_async: bool) -> RunningWork | None:
-    """Returns the work that has led to this call, if the caller can use its connection."""
-    work = _work.get()
-    if work is None or work.has_ended or work.thread != threading.get_ident():
+def current_callback(is_async: bool) -> Callback | None:
+    """Returns the function of `once`, a handler or a step, if the caller can use its connection."""
+    callback = next((one for one in reversed(guards.get()) if isinstance(one, Callback)), None)
+    if callback is None or callback.has_ended or callback.thread != threading.get_ident():
         return None
-    return work if is_async or not work.db.is_async else None
+    return callback if is_async or not callback.db.is_async else None
 
 
-def _wait_statement(key: str, wait_ms: int | None) -> str:
-    """Waits for the advisory lock. A timeout leaves the transaction usable."""
-    timeout_ms = 0 if wait_ms is None else min(wait_ms, _LOCK_TIMEOUT_MAX_MS)
-    return f"""
-        do $$
-        declare before text default current_setting('lock_timeout');
-        begin
-          perform set_config('lock_timeout', '{timeout_ms:d}', true);
-          perform pg_advisory_xact_lock({key});
-          perform set_config('lock_timeout', before, true);
-        exception when lock_not_available then null;
-        end $$"""
+async def wait_for_turn(db: Database, schema: str, name: str, wait_ms: int | None) -> bool:
+    """Takes the advisory lock. Returns False if the transaction's role cannot record a token."""
+    if not db.is_postgres:
+        return True
+    await refuse_older_snapshot(db, name)
+    digest = hashlib.sha256(f"holdfast lock {schema} {name}".encode()).digest()
+    key = str(int.from_bytes(digest[:8], "big", signed=True))
+    take = (
+        "/*NO LOAD BALANCE*/select pg_try_advisory_xact_lock(?::text::bigint),"
+        " has_table_privilege(oid, 'update') from pg_catalog.pg_class where relname = 'holdfast_fence'"
+        " and relnamespace = (select oid from pg_catalog.pg_namespace where nspname = ?)"
+    )
+    rows = await db.run(take, key, schema)
+    if rows and not rows[0][0] and wait_ms != 0:
+        await db.run(
+            "/*NO LOAD BALANCE*/select set_config('holdfast.lock_key', ?, true),"
+            " set_config('holdfast.lock_timeout', ?, true)",
+            *(key, str(0 if wait_ms is None else min(wait_ms, _LOCK_TIMEOUT_MAX_MS))),
+        )
+        await db.run(_WAIT)
+        rows = await db.run(take, key, schema)
+    if rows and not rows[0][0]:
+        raise still_open(name)
+    return bool(rows and rows[0][1])

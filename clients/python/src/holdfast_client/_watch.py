@@ -29,8 +29,8 @@ def watch_psycopg(connection: Any) -> None:
     # psycopg's pool reuses the connection object, so only `getconn` reveals that a new use has begun.
     pool = getattr(connection, "_pool", None)
     if pool is not None and "getconn" not in vars(pool):
-        take = pool.getconn
-        pool.getconn = lambda *args, **kwargs: take_from_pool(lambda: take(*args, **kwargs))
+        kind = type(pool)  # a lock may wrap its method later
+        pool.getconn = lambda *args, **kwargs: take_from_pool(lambda: kind.getconn(pool, *args, **kwargs))
 
 
 def watch_asyncpg(connection: Any) -> None:

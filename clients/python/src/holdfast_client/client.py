@@ -7,10 +7,12 @@ from functools import wraps
 from typing import Any, Concatenate
 
 from ._calls import DURATION_MAX_MS, Calls, DecodedId, Work
-from ._checks import check, is_count, is_name, is_token
+from ._checks import check, is_count, is_name, is_schema, is_token
 from ._connections import Connections
 from ._coroutines import run_blocking
-from ._locks import AsyncLockGuard, Lock, LockGuard
+from ._database import DEFAULT_SCHEMA
+from ._fenced_databases import FencedDatabase
+from ._locks import AsyncLockGuard, Fence, Lock, LockGuard
 from ._starts import Retry, Step, Tcc
 
 __all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Retry", "Step", "Tcc", "Work"]
@@ -27,6 +29,8 @@ class _BaseClient:
         token: str | None = None,
         ssl_context: ssl.SSLContext | None = None,
         timeout_ms: int = 10_000,
+        fence: object = None,
+        schema: str = DEFAULT_SCHEMA,
     ) -> None:
         hosts = list(host) if isinstance(host, Sequence) and not isinstance(host, str) else [host]
         check(
@@ -38,10 +42,18 @@ class _BaseClient:
             ssl_context is None
             or isinstance(ssl_context, ssl.SSLContext)
             or "ssl_context must be an SSLContext",
+            is_schema("schema", schema),
             is_count("timeout_ms", timeout_ms, 1, DURATION_MAX_MS),
         )
         addresses = [_address_of(one, port) for one in hosts]
         self._calls = Calls(Connections(addresses, token, ssl_context, self._is_async), timeout_ms)
+        self._fence = Fence(None, schema)
+        self._fence = self._fence_of(fence)
+
+    def _fence_of(self, given: object) -> Fence:
+        if given is None:
+            return self._fence
+        return Fence(False if given is False else FencedDatabase(given, self._is_async), self._fence.schema)
 
     def close(self) -> None:
         """Closes the connections. Held locks are not released, but expire after their TTL."""
@@ -73,6 +85,10 @@ class Client(_BaseClient):
 
     `host` can be a list of servers, each as `HOST` or `HOST:PORT`. The client uses one until it fails.
 
+    `fence` is the database that locks protect: a pool or a connection of psycopg or asyncpg, an engine of
+    SQLAlchemy, or Django's `connection`. It needs Holdfast's tables, in `schema`. Pass False if there is no
+    such database. A lock needs one or the other, except inside `once`, a handler or a step.
+
     `run`, `result`, `lock` and `elect` retry while the server is unavailable, until their wait ends. Other
     calls make one attempt within `timeout_ms`. Without a reply they raise UnavailableError, with the outcome
     `unknown` if the request was sent.
@@ -90,22 +106,28 @@ class Client(_BaseClient):
     decode_id = _blocking(Calls.decode_id)
 
     def lock(
-        self, name: str, *, ttl_ms: int | None = None, wait_timeout_ms: int | None = 30_000
+        self,
+        name: str,
+        *,
+        ttl_ms: int | None = None,
+        wait_timeout_ms: int | None = 30_000,
+        fence: object = None,
     ) -> LockGuard:
         """Holds an exclusive lock during a `with` block or a decorated function. It is not reentrant.
 
         A thread renews the lock, even across a restart of the server. Raises LockNotAcquiredError after
-        `wait_timeout_ms`. Nothing interrupts your code if the lock is lost, so guard writes with
-        `check_fence`. Leaving the block then raises LockLostError, unless the block raised an error itself.
+        `wait_timeout_ms`. Nothing interrupts your code if the lock is lost, but once another holder has taken
+        over, your writes through `fence` raise StaleFenceError. It defaults to that of the client. Leaving
+        the block after a loss raises LockLostError, unless the block raised an error itself.
         """
-        return LockGuard(self._calls, name, ttl_ms, wait_timeout_ms)
+        return LockGuard(self._calls, name, ttl_ms, wait_timeout_ms, self._fence_of(fence))
 
-    def elect(self, name: str, *, ttl_ms: int | None = None) -> LockGuard:
+    def elect(self, name: str, *, ttl_ms: int | None = None, fence: object = None) -> LockGuard:
         """Like `lock`, but waits without a timeout. This process is the leader while the block runs.
 
         Stop working when `is_held()` becomes False. TypeScript's `defineLeader` joins the same election.
         """
-        return self.lock(_election(name), ttl_ms=ttl_ms, wait_timeout_ms=None)
+        return self.lock(_election(name), ttl_ms=ttl_ms, wait_timeout_ms=None, fence=fence)
 
     def __enter__(self) -> Client:
         return self
@@ -131,14 +153,19 @@ class AsyncClient(_BaseClient):
     decode_id = _awaitable(Calls.decode_id)
 
     def lock(
-        self, name: str, *, ttl_ms: int | None = None, wait_timeout_ms: int | None = 30_000
+        self,
+        name: str,
+        *,
+        ttl_ms: int | None = None,
+        wait_timeout_ms: int | None = 30_000,
+        fence: object = None,
     ) -> AsyncLockGuard:
         """Like `Client.lock`, for `async with` or an `async def`."""
-        return AsyncLockGuard(self._calls, name, ttl_ms, wait_timeout_ms)
+        return AsyncLockGuard(self._calls, name, ttl_ms, wait_timeout_ms, self._fence_of(fence))
 
-    def elect(self, name: str, *, ttl_ms: int | None = None) -> AsyncLockGuard:
+    def elect(self, name: str, *, ttl_ms: int | None = None, fence: object = None) -> AsyncLockGuard:
         """Like `Client.elect`, for `async with` or an `async def`."""
-        return self.lock(_election(name), ttl_ms=ttl_ms, wait_timeout_ms=None)
+        return self.lock(_election(name), ttl_ms=ttl_ms, wait_timeout_ms=None, fence=fence)
 
     async def __aenter__(self) -> AsyncClient:
         return self

@@ -1,11 +1,11 @@
 /**
- * Holdfast over Thrift: binary protocol, buffered or framed transport. docs/reference/serve.md has the rules and limits.
+ * Holdfast over Thrift: binary protocol, buffered or framed transport. docs/your-stack/serve.md has the rules and limits.
  *
  * JSON travels as text. Close a connection after a time-out, because the late reply may still arrive on it.
  */
 namespace * holdfast
 
-// docs/reference/errors.md lists the values of `code`. A failed call may have taken effect only after `Unavailable` or `Failed`.
+// docs/failures/errors.md lists the values of `code`. A failed call may have taken effect only after `Unavailable` or `Failed`.
 
 /** The token is missing or wrong. */
 exception Unauthorized { 1: required string code, 2: required string message }
@@ -75,7 +75,7 @@ struct Work {
   3: required string state
   /** Set if the work has completed. */
   4: optional string outputJson
-  /** The first line of the error with which the work has failed, was cancelled or is stuck. Otherwise not set. */
+  /** The first line of the error with which the work has failed, was cancelled or is stuck, or that names a missing step for which it waits. */
   5: optional string message
   /** The name of the step that has failed a saga. */
   6: optional string step
@@ -100,6 +100,11 @@ struct Lock {
   5: required i32 ttlMs
   /** How long the lock is valid, counted from the moment at which you sent the request. */
   6: required i32 validMs
+  /** The kind of lock engine, and its namespace. Only the tokens of the same engine and scope are comparable. */
+  7: optional string engine
+  8: optional string scope
+  /** True if a recreated engine counts its tokens from the start again. */
+  9: optional bool mayRestartTokens
 }
 
 /** `holdfast serve` implements this service. To omit an optional argument, you can also pass 0 or an empty string. */

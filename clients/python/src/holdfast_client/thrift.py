@@ -1,19 +1,22 @@
 """Adds the steps and event handlers of a `Service` to the ThriftPy server that you already have."""
 
+import json
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from ._checks import check
 from ._coroutines import run_blocking
+from ._declared_types import named_type
 from ._inbox import Event
-from ._json import write_json
+from ._json import encode_json, write_json
 from ._outcomes import Evidence
 from ._service import BaseService, invalid_call, read_call, read_json, step_span
 from ._tracing import decode_trace
-from ._wire import IDL, IDL_PATH
+from ._types import Value
+from ._wire import IDL, IDL_PATH, LIMIT_BYTES
 from .errors import HoldfastError, StepOrderError, StepRefusedError, UnauthorizedError
 
-__all__ = ["IDL_PATH", "extend"]
+__all__ = ["IDL_PATH", "extend", "from_json", "to_json"]
 
 
 def extend(
@@ -39,6 +42,20 @@ def extend(
     methods = [*IDL.Participant.thrift_services, *idl_service.thrift_services]
     merged = type(idl_service.__name__, (IDL.Participant, idl_service), {"thrift_services": methods})
     return merged, _Handler(service, handler)
+
+
+def from_json[T](kind: type[T], value: object) -> T:
+    """Builds a struct or an exception of your IDL from its JSON form. `kind` can also be `list[Struct]`.
+
+    Use it for a result of `Client.run`, or for the `details` of a refusal. Raises InvalidArgumentError.
+    """
+    struct: T = named_type("from_json", kind).read("from_json", value)
+    return struct
+
+
+def to_json(value: Value) -> Any:
+    """Returns the dicts and lists that Holdfast stores for a struct. Raises InvalidArgumentError."""
+    return json.loads(encode_json("to_json", value, LIMIT_BYTES))
 
 
 class _Handler:

@@ -1,7 +1,8 @@
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.http import HttpRequest, HttpResponse
 from django.urls import include, re_path
@@ -36,6 +37,13 @@ class Service(_http.Service[BaseDatabaseWrapper]):
             retention_ms=retention_ms,
             idle_timeout_ms=idle_timeout_ms,
         )
+        self._using = using
+
+    @contextmanager
+    def transaction(self) -> Iterator[BaseDatabaseWrapper]:
+        """The same as `transaction.atomic(using)`, which already joins the transaction of a step."""
+        with transaction.atomic(self._using):
+            yield connections[self._using]
 
     def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         with self._serving():
