@@ -41,6 +41,7 @@ const TIMING_FILES = {
   'messaging/queue/step-planner.ts': 'retries one step, while its loop stores acknowledgments',
   'concurrency/optimistic/merge.ts': 'retries one update',
   'concurrency/lock/acquire.ts': 'retries one acquire',
+  'concurrency/lock/fencing.ts': 'retries the record of one grant',
   'concurrency/lock/local-queue.ts': 'limits the wait of one acquire',
   'concurrency/lock/withdraw.ts': 'retries one withdrawal',
   'concurrency/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',

@@ -3,7 +3,7 @@ import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import type { PublishChange } from '../replication/replica/after-change.ts'
 import type { ResolvedReplica } from '../replication/replica/replica-options.ts'
 import { INTERNALS, type Internals } from './internals.ts'
-import { defineTopic, type Topic } from './topic.ts'
+import { defineTopic, type Topic } from './topics/topic.ts'
 
 /** Names a record that has changed in this store. Read its current value with `get`. */
 export interface RecordChanged {

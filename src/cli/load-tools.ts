@@ -28,7 +28,7 @@ export async function loadTool(name: string, importTools: ImportTools): Promise<
       `"${name}" needs the package holdfast-devtools: run "npm install --save-dev holdfast-devtools"`,
       {
         cause,
-        hint: 'Until it is published, install its tarball as node_modules/holdfast/docs/tutorial/install.md shows.',
+        hint: 'Until it is published, install its tarball as node_modules/holdfast/docs/get-started/install.md shows.',
       },
     )
   })

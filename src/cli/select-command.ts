@@ -1,5 +1,4 @@
 /** Translates the `Command` objects for commander, which parses the arguments and prints the help. */
-import { readFileSync } from 'node:fs'
 import { CommanderError, Help, Option, Command as Parser } from 'commander'
 import { usageError } from './cli-error.ts'
 import { type Command, type CommandSections, EXIT, type Invocation, type OptionSpec } from './command.ts'
@@ -7,6 +6,7 @@ import { GROUP_SUMMARIES } from './commands.ts'
 import type { Io } from './io.ts'
 import { type ImportTools, loadTool, TOOL_SUMMARIES } from './load-tools.ts'
 import { STORE_OPTIONS } from './open-store.ts'
+import { readVersion } from './version.ts'
 
 export interface CommandSources {
   readonly sections: CommandSections
@@ -128,10 +128,9 @@ export async function selectCommand(
 
 /** Subcommands inherit these settings. */
 function createRoot(io: Io): Parser {
-  const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
   return new Parser('holdfast')
     .description('keep data consistent: set up and operate outboxes, jobs, sagas and locks')
-    .version((JSON.parse(manifest) as { version: string }).version, '-v, --version', 'show the version')
+    .version(readVersion(), '-v, --version', 'show the version')
     .helpOption('-h, --help', 'show this help')
     .enablePositionalOptions()
     .exitOverride()

@@ -8,14 +8,13 @@ import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { acquireLease } from '../../src/primitives/lease/acquire.ts'
-import { saga } from '../work/engine.ts'
 import { holdfast } from './run.ts'
 
 const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u2028z'
 
 it('escapes control characters and line breaks of stored names in every command', async () => {
   await using opened = await freshStore('sqlite')
-  const { store } = opened
+  const { hf, store } = opened
   await locksOn(store).acquire(BAD, { ttlMs: 120_000 })
   await acquireLease(store, { scope: BAD, name: BAD, owner: BAD, ttlMs: 120_000 })
   await store.transaction((tx) =>
@@ -30,7 +29,7 @@ it('escapes control characters and line breaks of stored names in every command'
       partition: 0,
     }),
   )
-  const handle = await saga(BAD, async (_, input: string) => input).start(store, BAD, { id: BAD })
+  const handle = await hf.saga(BAD, async (_, input: string) => input).start(hf, BAD, { id: BAD })
   await handle.signal(BAD, BAD)
   await store.transaction((tx) => fence(tx, { resource: BAD, token: 1n, holder: BAD }))
   const commands = [

@@ -39,7 +39,7 @@ it('prints the install line if the package is missing', async () => {
   const { code, err, json } = await holdfast(['hunt', '--json', '--', 'npm', 'test'], {}, { importTools })
   expect(err).toBe(
     'holdfast: "hunt" needs the package holdfast-devtools: run "npm install --save-dev holdfast-devtools"\n' +
-      'Until it is published, install its tarball as node_modules/holdfast/docs/tutorial/install.md shows.\n',
+      'Until it is published, install its tarball as node_modules/holdfast/docs/get-started/install.md shows.\n',
   )
   expect(code).toBe(2)
   expect(json()).toMatchObject({ error: { code: 'DEVTOOLS_MISSING', outcome: 'not-applied' } })

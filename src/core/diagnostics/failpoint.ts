@@ -7,6 +7,11 @@ export function setFailpointHook(next: FailpointHook | undefined): void {
   hook = next
 }
 
+/** Lets a hot path skip the `await` of a failpoint. */
+export function hasFailpoints(): boolean {
+  return hook !== undefined
+}
+
 /**
  * Marks a point at which a test can inject a crash, an error or a pause. Does nothing unless a test has
  * enabled this failpoint through `api/testing`. In production, the cost is one comparison.

@@ -1,4 +1,5 @@
 /** Writes JSON with sorted keys and without whitespace, so that equal values produce equal strings. */
+import { createHash, type Hash, hash } from 'node:crypto'
 
 interface Member {
   readonly name: string
@@ -13,6 +14,18 @@ interface Shape {
 
 /** A string that grows in small steps is expensive to collect, unless it is passed on early. */
 const CHUNK_LENGTH = 16_000
+
+/** Returns the hash of the sorted text in base64url. */
+export function hashSortedJson(algorithm: 'sha1' | 'sha256', value: unknown, sortBy: keyof Member): string {
+  // Most texts have one chunk, and hashing it in one call is several times faster.
+  let streamed: Hash | undefined
+  let last: string | undefined
+  writeSortedJson(value, sortBy, (chunk) => {
+    if (last !== undefined) streamed = (streamed ?? createHash(algorithm)).update(last)
+    last = chunk
+  })
+  return streamed?.update(last ?? '').digest('base64url') ?? hash(algorithm, last ?? '', 'base64url')
+}
 
 /**
  * Passes the text to `output` in chunks. The value must be plain JSON data, such as a result of `JSON.parse`. Keys are

@@ -69,7 +69,7 @@ it("loads few modules for import 'holdfast'", async () => {
     console.log(JSON.stringify(urls.filter((url) => url.startsWith('file:') && url.endsWith('js')).length))`,
   )
   expect(count).toBeGreaterThan(0)
-  expect(count).toBeLessThanOrEqual(80)
+  expect(count).toBeLessThanOrEqual(15)
 })
 
 it("does not load Node's HTTP modules for import 'holdfast'", async () => {

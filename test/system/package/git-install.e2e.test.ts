@@ -18,7 +18,7 @@ import { readBlocks } from '../docs/blocks.ts'
 process.env.NODE_EXTRA_CA_CERTS = process.env.HOLDFAST_TEST_CA_CERTS ?? ''
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-const blocks = readBlocks(readFileSync(join(root, 'docs/tutorial/install.md'), 'utf8'))
+const blocks = readBlocks(readFileSync(join(root, 'docs/get-started/install.md'), 'utf8'))
 const repository = tempFolder('repository')
 afterAll(repository.remove)
 let tarball = ''

@@ -1,11 +1,11 @@
 /** Converts the events of a topic to messages and back. See docs/design/messages.md. */
 
 import { randomUUID } from 'node:crypto'
-import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
-import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
-import { isTooDeep, nestingError } from '../core/validation/nesting.ts'
-import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import { type SubjectOption, subjectOf } from '../core/validation/subject.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments, isName, isObject, show } from '../../core/validation/arguments.ts'
+import { isTooDeep, nestingError } from '../../core/validation/nesting.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import { type SubjectOption, subjectOf } from '../../core/validation/subject.ts'
 import {
   type BrokerRecord,
   brokerRecordOf,
@@ -14,16 +14,16 @@ import {
   type MessageContent,
   type RawRecord,
   toBytes,
-} from '../messaging/broker/record.ts'
-import { checkSize, toCheckedJson } from '../messaging/checked-json.ts'
-import { TYPE_HEADER } from '../messaging/event-type.ts'
-import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
-import { schemaRejection } from '../messaging/inbox/schema-rejection.ts'
-import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
-import { type EventRetention, retentionHeader } from '../messaging/queue/retention-header.ts'
-import { stripFields } from '../messaging/strip-fields.ts'
-import { subjectHeader } from '../messaging/subject-header.ts'
-import { type Steps, wait } from '../store/transaction/steps.ts'
+} from '../../messaging/broker/record.ts'
+import { checkSize, toCheckedJson } from '../../messaging/checked-json.ts'
+import { TYPE_HEADER } from '../../messaging/event-type.ts'
+import type { ReceivedMessage } from '../../messaging/inbox/received-message.ts'
+import { schemaRejection } from '../../messaging/inbox/schema-rejection.ts'
+import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
+import { type EventRetention, retentionHeader } from '../../messaging/queue/retention-header.ts'
+import { stripFields } from '../../messaging/strip-fields.ts'
+import { subjectHeader } from '../../messaging/subject-header.ts'
+import { type Steps, wait } from '../../store/transaction/steps.ts'
 
 /** The result of a topic's `encode`. A string stands for its UTF-8 bytes. */
 export interface EncodedRecord {

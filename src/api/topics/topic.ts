@@ -4,8 +4,8 @@
  */
 
 import * as v from 'valibot'
-import { hashToUuid } from '../core/text/uuid.ts'
-import { checkArguments, isFunction, isName, isObject, isSchema } from '../core/validation/arguments.ts'
+import { hashToUuid } from '../../core/text/uuid.ts'
+import { checkArguments, isFunction, isName, isObject, isSchema } from '../../core/validation/arguments.ts'
 import {
   count,
   type EntriesOf,
@@ -17,10 +17,10 @@ import {
   resolveOptions,
   storedName,
   valueThat,
-} from '../core/validation/option-schemas.ts'
-import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import type { SubjectOption } from '../core/validation/subject.ts'
-import { applicationHeaders } from '../messaging/broker/record.ts'
+} from '../../core/validation/option-schemas.ts'
+import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { SubjectOption } from '../../core/validation/subject.ts'
+import { applicationHeaders } from '../../messaging/broker/record.ts'
 import {
   type BatchHandler,
   ConsumerOptions,
@@ -28,20 +28,20 @@ import {
   type Handler,
   type HandlerContext,
   IGNORED,
-} from '../messaging/inbox/consumer-options.ts'
-import { recordEvents } from '../messaging/inbox/event-records.ts'
-import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
-import { hashOfHandlers } from '../messaging/inbox/renamed-consumers.ts'
-import { EVENT_RETENTION_MS } from '../messaging/queue/retention-header.ts'
-import { setCause } from '../primitives/idempotency/cause.ts'
-import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
-import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
-import type { Transaction } from '../store/store.ts'
-import { runSteps } from '../store/transaction/steps.ts'
-import type { CommandTopic } from '../work/definition/definition.ts'
-import { MESSAGE_HEADERS } from '../work/saga/message-step.ts'
-import { admitSagaMessage, recordDeadCommand, sagaHandlers } from './barriers.ts'
-import { type ClientRecord, handleRecord } from './handle-record.ts'
+} from '../../messaging/inbox/consumer-options.ts'
+import { recordEvents } from '../../messaging/inbox/event-records.ts'
+import { type ReceivedMessage, storableName } from '../../messaging/inbox/received-message.ts'
+import { hashOfHandlers } from '../../messaging/inbox/renamed-consumers.ts'
+import { EVENT_RETENTION_MS } from '../../messaging/queue/retention-header.ts'
+import { setCause } from '../../primitives/idempotency/cause.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../primitives/idempotency/record-key.ts'
+import { applicationTx, checkHasRun } from '../../store/orm/application-tx.ts'
+import type { Transaction } from '../../store/store.ts'
+import { runSteps } from '../../store/transaction/steps.ts'
+import type { CommandTopic } from '../../work/definition/message-options.ts'
+import { MESSAGE_HEADERS } from '../../work/saga/message-step.ts'
+import { admitSagaMessage, recordDeadCommand, sagaHandlers } from '../barriers.ts'
+import { type ClientRecord, handleRecord } from '../handle-record.ts'
 import {
   type AnyHoldfast,
   type DefinedConsumer,
@@ -49,7 +49,7 @@ import {
   type Internals,
   WORK,
   type WorkDefinition,
-} from './internals.ts'
+} from '../internals.ts'
 import { type Decode, type Encode, TopicFormat } from './topic-format.ts'
 import { type PublishOptions, publishingMethods } from './topic-publishing.ts'
 

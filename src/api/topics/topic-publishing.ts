@@ -1,8 +1,8 @@
 /** The methods with which a topic publishes and cancels events. `Topic` documents them. */
 
 import * as v from 'valibot'
-import { checkArguments, isList, isName, isObject } from '../core/validation/arguments.ts'
-import { invalidAtIndex } from '../core/validation/at-index.ts'
+import { checkArguments, isList, isName, isObject } from '../../core/validation/arguments.ts'
+import { invalidAtIndex } from '../../core/validation/at-index.ts'
 import {
   delay,
   type EntriesOf,
@@ -10,17 +10,17 @@ import {
   storedName,
   TEN_YEARS_MS,
   valueThat,
-} from '../core/validation/option-schemas.ts'
-import { isReservedHeader } from '../messaging/broker/record.ts'
-import type { OutboxRow } from '../messaging/outbox/message.ts'
-import type { Outbox, Published } from '../messaging/outbox/outbox.ts'
-import { refuseIfAmbiguous } from '../primitives/idempotency/ambiguous-call.ts'
-import { isHoldfast } from '../store/orm/call-in.ts'
-import type { Store, Transaction } from '../store/store.ts'
-import type { Steps } from '../store/transaction/steps.ts'
-import type { WriteIdentity } from '../work/attempts/application-function.ts'
-import { stepsInOrAlone } from './in-transaction.ts'
-import { noteCancelled, notePublished } from './repeated-ids.ts'
+} from '../../core/validation/option-schemas.ts'
+import { isReservedHeader } from '../../messaging/broker/record.ts'
+import type { OutboxRow } from '../../messaging/outbox/message.ts'
+import type { Outbox, Published } from '../../messaging/outbox/outbox.ts'
+import { refuseIfAmbiguous } from '../../primitives/idempotency/ambiguous-call.ts'
+import { isHoldfast } from '../../store/orm/call-in.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { Steps } from '../../store/transaction/steps.ts'
+import type { WriteIdentity } from '../../work/attempts/application-function.ts'
+import { stepsInOrAlone } from '../in-transaction.ts'
+import { noteCancelled, notePublished } from '../repeated-ids.ts'
 import type { TopicFormat } from './topic-format.ts'
 
 export interface PublishOptions {
