@@ -115,6 +115,11 @@ export async function ownEtcd(): Promise<OwnServer | undefined> {
   return binary === undefined ? undefined : own('etcd', (folder) => etcd(folder, binary))
 }
 
+export async function ownZookeeper(): Promise<OwnServer | undefined> {
+  const java = findBinary('java')
+  return java === undefined ? undefined : own('zookeeper', (folder) => zookeeper(folder, java))
+}
+
 const NO_NATS = { missing: 'nats-server is not installed and HOLDFAST_TEST_NATS_URL is not set' }
 const NO_RABBITMQ = { missing: 'rabbitmq-server is not installed and HOLDFAST_TEST_RABBITMQ_URL is not set' }
 

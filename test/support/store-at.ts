@@ -13,6 +13,7 @@ import { openHoldfast } from './database/open-holdfast.ts'
 const TEST_SCHEMA = 'public'
 
 export interface StoreAt extends AsyncDisposable {
+  readonly hf: Holdfast<OwnTransaction>
   readonly store: Store
   /** The PostgreSQL URL or SQLite path with which another process can open the same database. */
   readonly at: string
@@ -32,7 +33,7 @@ export function openStoreAt(at: string, settings: PostgresSettings = {}): StoreA
   const hf = at.startsWith('postgres')
     ? openPostgres(at, settings)
     : holdfast(`sqlite:${at}`, { synchronous: 'normal' })
-  return { store: storeOf(hf), at, [Symbol.asyncDispose]: () => hf.close() }
+  return { hf, store: storeOf(hf), at, [Symbol.asyncDispose]: () => hf.close() }
 }
 
 /** Does the same as `holdfast(url)`, but on a pool that the test controls. */

@@ -125,7 +125,8 @@ export function defineProgram({ own, other, both, isDown }: World) {
   }
 
   /** Throws a final error of Holdfast, whose outcome is `not-applied`. */
-  const failInHoldfast = () => own.job('receipt', () => {}, { schema: v.string() }).start(own, null as never)
+  const failInHoldfast = () =>
+    own.job('receipt', () => {}, { schema: v.string() }).start(own, null as never, { id: 'receipt' })
 
   async function runStep(
     { s, basis, isForward, isShared }: Chain,

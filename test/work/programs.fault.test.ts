@@ -18,7 +18,6 @@ import { seededRandom } from '../../src/api/testing/index.ts'
 import { sql } from '../../src/store/sql/sql.ts'
 import { auditProgram, withoutCompensation } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
-import { sagaOperations } from './operator/operations.ts'
 import {
   createProgramTables,
   type HurriedProgram,
@@ -32,6 +31,7 @@ import {
 } from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
 import type { RunnerSettings } from './runner-process.ts'
+import { storedSaga } from './stores.ts'
 import { readTrace, recordTrace } from './trace.ts'
 
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
@@ -264,13 +264,12 @@ async function problemsOf(
   const problems: string[] = []
   for (const program of programs) {
     const id = idOf(program)
-    const { state, reason } = await sagaOperations(own).get(id)
+    const { state, reason, entries } = await storedSaga(stores.own, id)
     const effects: string[] = []
     for (const store of [own, other]) {
       const rows = await store.query<{ what: string }>(sql`select what from effects where saga = ${id}`)
       effects.push(...rows.map((row) => row.what))
     }
-    const { entries } = await sagaOperations(own).get(id)
     const found = [
       ...auditProgram(program, { state, entries, effects }),
       ...checkTrace(

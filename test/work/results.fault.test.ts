@@ -1,20 +1,20 @@
 /** `result()` reports how the saga ended, and not what happened to one poll. */
-import pg from 'pg'
+
+import { holdfast } from 'holdfast'
 import { expect, it, onTestFinished } from 'vitest'
-import { postgres } from '#support/store-engines'
+import { storeOf } from '#support/store-at'
 import { freshStore } from '#support/stores'
 import { tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { systemClock } from '../../src/core/time/clock.ts'
-import { saga } from './engine.ts'
-import { startRunner } from './stores.ts'
+import { type Hf, startWorker } from './stores.ts'
 
-const job = saga('job', (s) => s.step('step', () => 'done'))
+const jobOn = (hf: Hf) => hf.saga('job', (s) => s.step('step', () => 'done'))
 
 /** Waits for a saga that no runner has claimed, through a connection that the test can break. */
 async function waitBehindProxy() {
   const near = await freshStore('postgres')
-  await job.start(near.store, undefined, { id: 'one' })
+  await jobOn(near.hf).start(near.hf, undefined, { id: 'one' })
   const url = new URL(near.at)
   const link = { isBroken: true, failedPolls: 0, elapsedMs: 0 }
   const proxy = await tcpProxy({
@@ -26,28 +26,23 @@ async function waitBehindProxy() {
     },
   })
   url.port = String(proxy.port)
-  const pool = new pg.Pool({ connectionString: url.href })
-  pool.on('error', () => {})
-  const far = postgres(pool, {
-    schema: near.store.schema,
-    clock: { ...systemClock, monotonic: () => link.elapsedMs },
-  })
+  const far = holdfast(url.href, { schema: near.store.schema })
+  Object.assign(storeOf(far), { clock: { ...systemClock, monotonic: () => link.elapsedMs } })
   onTestFinished(async () => {
     await far.close()
-    await pool.end()
     await proxy.close()
     await near[Symbol.asyncDispose]()
   })
   let hasSettled = false
-  const outcome = job
-    .get(far, 'one')
+  const outcome = jobOn(far)
+    .get('one')
     .result()
     .catch((error) => error.code)
     .finally(() => (hasSettled = true))
   const failTwice = (from = link.failedPolls) =>
     until(() => hasSettled || link.failedPolls >= from + 2, { what: 'two polls to fail' })
   await failTwice()
-  return { near: near.store, far, link, outcome, failTwice }
+  return { near: near.hf, far, link, outcome, failTwice }
 }
 
 it('result() keeps waiting after database connections are lost', async () => {
@@ -55,7 +50,7 @@ it('result() keeps waiting after database connections are lost', async () => {
   link.elapsedMs = 29_999
   await failTwice()
   link.isBroken = false
-  await using _runner = await startRunner(near, [job])
+  await using _worker = await startWorker(near, [jobOn(near)])
   expect(await outcome).toBe('done')
 })
 

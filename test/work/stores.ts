@@ -1,17 +1,25 @@
+import {
+  type Holdfast,
+  type OwnTransaction,
+  sql,
+  type WorkDefinition,
+  type Worker,
+  type WorkerOptions,
+  type WorkState,
+} from 'holdfast'
 import { type GoBack, keepState } from '#support/go-back'
 import { LONG_TTL_MS } from '#support/leases'
-import type { StoreAt } from '#support/store-at'
+import { type StoreAt, storeOf } from '#support/store-at'
 import { freshStore, type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { deferred } from '../../src/core/time/deferred.ts'
-import { sql } from '../../src/store/sql/sql.ts'
-import type { Store } from '../../src/store/store.ts'
-import type { ResolvedDefinition } from '../../src/work/definition/definition.ts'
-import type { WorkRunner } from '../../src/work/runner/runner.ts'
-import { type RunnerOptions, sagaRunner } from './engine.ts'
+import { readCalls } from '../../src/work/rows/call-statements.ts'
+
+export type Hf = Holdfast<OwnTransaction>
 
 export interface OpenedStore extends StoreAt {
   /** Opens a second database of the same kind, with the same tables. */
-  second(): Promise<{ readonly store: Store; readonly at: string }>
+  second(): Promise<StoreAt>
 }
 
 export const EFFECTS = 'create table effects (saga text not null, what text not null)'
@@ -42,40 +50,40 @@ export const stores: readonly { readonly name: StoreKind; open(): Promise<Opened
   }),
 )
 
-/** Starts a runner that polls often and parks immediately, and waits until it is ready. */
-export async function startRunner(
-  store: Store,
-  sagas: readonly ResolvedDefinition[],
-  options: Partial<RunnerOptions> = {},
-): Promise<WorkRunner> {
-  const runner = sagaRunner(store, {
-    sagas,
+/** Starts a worker that polls often and parks immediately. Disposing of it stops it. */
+export async function startWorker(
+  hf: Hf,
+  definitions: readonly WorkDefinition[],
+  options: WorkerOptions = {},
+): Promise<Worker & AsyncDisposable> {
+  const worker = hf.worker(definitions, {
     pollIntervalMs: 20,
     parkDelayMs: 0,
     ttlMs: LONG_TTL_MS,
     ...options,
   })
-  await runner.ready
-  return runner
+  await worker.start()
+  return Object.assign(worker, { [Symbol.asyncDispose]: () => worker.stop() })
+}
+
+/** Waits until the saga has left its worker's memory. Only then is its state `waiting`. */
+export async function untilParked(handle: { state(): Promise<WorkState> }): Promise<void> {
+  await until(async () => (await handle.state()) === 'waiting', { what: 'the saga to be parked' })
 }
 
 /** Quick retries, for steps that fail on purpose. */
 export const quick = { initialDelayMs: 1, maxDelayMs: 5 }
 
-export async function effectsOf(store: Store, saga: string): Promise<string[]> {
-  const rows = await store.query<{ what: string }>(
-    store.dialect.name === 'postgres'
-      ? 'select what from effects where saga = $1'
-      : 'select what from effects where saga = ?',
-    [saga],
-  )
+export async function effectsOf(hf: Hf, saga: string): Promise<string[]> {
+  const rows = await storeOf(hf).query<{ what: string }>(sql`select what from effects where saga = ${saga}`)
   return rows.map((row) => row.what)
 }
 
 const STAGES = ['begun', '', ' compensated', ' confirmed']
 
 /** The calls of a saga in the order in which they began, such as `charge done compensated`. */
-export async function journalOf(store: Store, id: string): Promise<string[]> {
+export async function journalOf(hf: Hf, id: string): Promise<string[]> {
+  const store = storeOf(hf)
   const rows = await store.query<{ step: string; kind: string; stage: unknown; outcome: string | null }>(
     sql`select step, kind, stage, outcome from ${store.table('work_call')}
       where incarnation = (select incarnation from ${store.table('work')} where id = ${id}) order by begin_order`,
@@ -83,6 +91,33 @@ export async function journalOf(store: Store, id: string): Promise<string[]> {
   return rows.map(({ step, kind, stage, outcome }) =>
     Number(stage) === 0 ? `${step || kind} begun` : `${step || kind} ${outcome}${STAGES[Number(stage)]}`,
   )
+}
+
+/** Reads the stored state of a saga, and the rows of its journal. */
+export function storedSaga(hf: Hf, id: string) {
+  const store = storeOf(hf)
+  return store.transaction(
+    async (tx) => {
+      const [row] = await tx.query<{ state: WorkState; reason: string | null; incarnation: unknown }>(
+        sql`select state, reason, incarnation from ${store.table('work')} where id = ${id}`,
+      )
+      if (row === undefined) throw new Error(`there is no saga "${id}"`)
+      const incarnation = Number(row.incarnation)
+      return { ...row, entries: (await readCalls(tx, [incarnation])).get(incarnation) ?? [] }
+    },
+    { readOnly: true },
+  )
+}
+
+/** The distinct ids of the messages with this key, whether or not a worker has moved them to the queue yet. */
+export async function messageIdsOf(hf: Hf, key: string): Promise<string[]> {
+  const store = storeOf(hf)
+  const idsIn = (table: string) =>
+    sql`select message_id from ${store.table(table)} where message_key = ${key}`
+  const rows = await store.query<{ message_id: string }>(
+    sql`${idsIn('outbox')} union ${idsIn('queue_message')} order by 1`,
+  )
+  return rows.map((row) => row.message_id)
 }
 
 /** Keeps a step in flight. Use `pass` as the step's work: it resolves only after `open` is called. */

@@ -1,22 +1,21 @@
 /** Sagas continue after the database loses a reply or temporarily rejects writes. */
 
+import { HoldfastError } from 'holdfast'
+import { failpoints } from 'holdfast/internal/testing'
 import { afterEach, expect, it } from 'vitest'
 import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
-import { failpoints } from '../../../src/api/testing/index.ts'
-import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { saga } from '../engine.ts'
-import { startRunner, stores } from '../stores.ts'
+import { startWorker, stores } from '../stores.ts'
 
 afterEach(() => failpoints.reset())
 
 it.each(stores)('a saga runs if the reply to its start is lost, on $name', async ({ open }) => {
   await using opened = await open()
-  const { store } = opened
-  const job = saga('job', (s) => s.step('work', () => 'done'))
-  await using _runner = await startRunner(store, [job])
+  const { hf } = opened
+  const job = hf.saga('job', (s) => s.step('work', () => 'done'))
+  await using _worker = await startWorker(hf, [job])
   failpoints.arm('work.journal.after', 'throw', { times: 1 })
-  const handle = await job.start(store, undefined)
+  const handle = await job.start(hf, undefined)
   expect(await handle.result()).toBe('done')
 })
 
@@ -24,14 +23,14 @@ it.each(stores)(
   'sagas continue after the database has rejected each of their writes for a while, on $name',
   async ({ open }) => {
     await using opened = await open()
-    const { store } = opened
-    const job = saga('job', async (s) => {
+    const { hf } = opened
+    const job = hf.saga('job', async (s) => {
       await s.step('first', () => 1)
       await s.sleep('parked', 100)
       return s.step('second', () => 'done')
     })
-    await using _runner = await startRunner(store, [job])
-    const handles = await Promise.all([1, 2, 3].map(() => job.start(store, undefined)))
+    await using _worker = await startWorker(hf, [job])
+    const handles = await Promise.all([1, 2, 3].map(() => job.start(hf, undefined)))
     failpoints.arm(
       'work.journal.before',
       () => {

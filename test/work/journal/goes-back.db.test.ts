@@ -6,7 +6,7 @@ import { deferred } from '../../../src/core/time/deferred.ts'
 
 it('repeats a transaction that the store has lost while its saga was in memory', async () => {
   await using db = await freshHoldfast('postgres')
-  const outside = new pg.Pool({ connectionString: db.url })
+  const outside = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   await using _outside = { [Symbol.asyncDispose]: () => outside.end() }
   await db.query('create table effects (name text)')
   let hasGoneBack = false
@@ -34,7 +34,7 @@ it.each([
   ['its runner has claimed the saga again', 'epoch = epoch + 1'],
 ])("rejects a saga's transaction if %s", async (_, change) => {
   await using db = await freshHoldfast('postgres', { log: silentLog })
-  const outside = new pg.Pool({ connectionString: db.url })
+  const outside = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   await using _outside = { [Symbol.asyncDispose]: () => outside.end() }
   await db.query('create table effects (name text)')
   const replaced = deferred<void>()
@@ -55,7 +55,7 @@ it.each([
 
 it("rejects a saga's transaction once its lease is revoked, even before the saga is released", async () => {
   await using db = await freshHoldfast('postgres', { log: silentLog })
-  const outside = new pg.Pool({ connectionString: db.url })
+  const outside = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   await using _outside = { [Symbol.asyncDispose]: () => outside.end() }
   await db.query('create table effects (name text)')
   const revoked = deferred<void>()

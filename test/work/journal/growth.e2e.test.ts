@@ -2,16 +2,23 @@
  * Measures costs in commits, row updates and event loop turns, which do not depend on the machine's speed.
  */
 
-import { describe, expect, it } from 'vitest'
+import { type SagaContext, sql } from 'holdfast'
+import { failpoints } from 'holdfast/internal/testing'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { judgeWork, readWorkFacts } from '../../../src/maintenance/doctor/work.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { SagaContext } from '../../../src/work/definition/definition.ts'
-import { saga } from '../engine.ts'
-import { sagaOperations } from '../operator/operations.ts'
-import { startRunner, stores } from '../stores.ts'
+import { operate } from '../operator/operate.ts'
+import { startWorker, stores } from '../stores.ts'
 
 const times = <T>(length: number, make: (i: number) => Promise<T>) =>
   Promise.all(Array.from({ length }, (_, i) => make(i)))
+
+/** Counts the commits of journals until the test ends. */
+function countCommits(): { readonly commits: number } {
+  const counted = { commits: 0 }
+  failpoints.arm('work.journal.before', () => void counted.commits++)
+  onTestFinished(() => failpoints.reset())
+  return counted
+}
 
 describe.each(stores)('costs on $name', ({ open }) => {
   it.each([
@@ -20,27 +27,29 @@ describe.each(stores)('costs on $name', ({ open }) => {
     ['a plain await', 5, () => new Promise((resolve) => setTimeout(resolve, 300))],
   ])('three steps with %s between them need %i commits', async (_, commits, between) => {
     await using opened = await open()
-    const { store } = opened
-    const three = saga('three', async (s) => {
+    const { hf } = opened
+    const three = hf.saga('three', async (s) => {
       await s.step('a', () => 1)
       await between(s)
       await s.step('b', () => 1)
       await s.step('c', () => 1)
     })
-    await using runner = await startRunner(store, [three], { parkDelayMs: 60_000, ttlMs: 60_000 })
-    await three.run(store, undefined)
-    expect(runner.stats().commits).toBe(commits)
+    await using _worker = await startWorker(hf, [three], { parkDelayMs: 60_000, ttlMs: 60_000 })
+    const counted = countCommits()
+    await three.run(undefined)
+    expect(counted.commits).toBe(commits)
   })
 
   it("a three-step saga that is started in the caller's transaction needs 4 journal commits, and leaves no call unfinished", async () => {
     await using opened = await open()
-    const { store } = opened
-    const three = saga('three', async (s) => {
+    const { hf, store } = opened
+    const three = hf.saga('three', async (s) => {
       for (const name of ['a', 'b', 'c']) await s.step(name, () => 1)
     })
-    await using runner = await startRunner(store, [three], { ttlMs: 60_000 })
-    await (await store.transaction((tx) => three.start(tx, undefined))).result()
-    expect(runner.stats().commits).toBe(4)
+    await using _worker = await startWorker(hf, [three], { ttlMs: 60_000 })
+    const counted = countCommits()
+    await (await hf.transaction((tx) => three.start(tx, undefined))).result()
+    expect(counted.commits).toBe(4)
     expect(judgeWork(await readWorkFacts(store))).toMatchObject([{ check: 'work' }])
     await store.execute(sql`update ${store.table('work_call')} set stage = 0`)
     expect(judgeWork(await readWorkFacts(store))).toMatchObject([{ check: 'work-unsettled' }])
@@ -48,21 +57,22 @@ describe.each(stores)('costs on $name', ({ open }) => {
 
   it('runs waiting sagas after a deploy has removed their limit', async () => {
     await using opened = await open()
-    const { store } = opened
-    const job = saga('job', async () => 'done')
-    const handle = await job.start(store, undefined)
+    const { hf, store } = opened
+    const job = hf.saga('job', async () => 'done')
+    const handle = await job.start(hf, undefined)
     await store.execute(sql`update holdfast_work set work_key = ''`)
-    await using _runner = await startRunner(store, [job])
+    await using _worker = await startWorker(hf, [job])
     expect(await handle.result()).toBe('done')
   })
 
   it('does not block the event loop during many starts without a runner', async () => {
     await using opened = await open()
-    const job = saga('job', async () => {})
+    const { hf } = opened
+    const job = hf.saga('job', async () => {})
     let started = 0
     let atNextTurn = Infinity
     await times(1_000, async () => {
-      await job.start(opened.store, undefined)
+      await job.start(hf, undefined)
       if (++started === 1)
         setImmediate(() => {
           atNextTurn = started
@@ -73,16 +83,16 @@ describe.each(stores)('costs on $name', ({ open }) => {
 
   it('stops a saga after 10,000 calls, and can still compensate it', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let refunds = 0
-    const long = saga('long', async (s) => {
+    const long = hf.saga('long', async (s) => {
       await s.step('charge', () => 1, { compensate: () => ++refunds })
       for (let i = 0; i < 10_000; i++) await s.sleep('tick', 0)
     })
-    await using _runner = await startRunner(store, [long], { ttlMs: 60_000 })
-    await expect(long.run(store, undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
-    await sagaOperations(store).forceCompensate('a')
-    await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
+    await using _worker = await startWorker(hf, [long], { ttlMs: 60_000 })
+    await expect(long.run(undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
+    await operate(hf, { action: 'work.compensate', filter: { ids: ['a'] }, acceptRisk: true })
+    await expect(long.get('a').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(refunds).toBe(1)
   })
 })

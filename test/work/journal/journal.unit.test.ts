@@ -32,11 +32,9 @@ function journalOn({ maxInFlight = 1, maxBatch = 100 } = {}) {
     clock: { sleep: () => new Promise((resolve) => setImmediate(resolve)), random: () => 0.5 },
     autocommit: (statement: Sql) =>
       new Promise((resolve, reject) => {
-        const values = statement.parts.flatMap((part) => (part.kind === 'value' ? [part.value].flat(2) : []))
+        const values = statement.parts.flatMap((part) => (part.kind === 'value' ? [part.value] : []))
         sent.push({
-          entries: values.filter(
-            (value) => typeof value === 'string' && /^[a-z]#\d+$/.test(value),
-          ) as string[],
+          entries: values.join().match(/\b[a-z]#\d+/g) ?? [],
           answer: () => resolve([{ lease_epoch: `${HERE.epoch}`, started: null, ahead: null, missed: null }]),
           fail: (code) => reject(Object.assign(new Error(code), { code })),
         })

@@ -1,16 +1,10 @@
 /** Loses the reply to each COMMIT of a saga in turn, for journal batches and for `s.transaction`. */
 
-import pg from 'pg'
+import { holdfast, type OwnTransaction, type SagaContext, sql } from 'holdfast'
+import * as v from 'valibot'
 import { expect, it } from 'vitest'
-import { createOutbox } from '#support/message-engines'
-import { storeOnPool } from '#support/store-at'
 import { tcpProxy } from '#support/tcp-proxy'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import { saga } from '../engine.ts'
-import { sagaOperations } from '../operator/operations.ts'
-import { commands } from '../parts.ts'
-import { effectsOf, quick, startRunner, stores } from '../stores.ts'
+import { effectsOf, type Hf, messageIdsOf, quick, startWorker, storedSaga, stores } from '../stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
 
@@ -20,21 +14,25 @@ const COMMITS = 14
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
-/** Opens a store behind a proxy. After `arm(n)`, the proxy cuts the connection at the nth commit. */
-async function cuttingStore(url: string) {
+/** Opens Holdfast behind a proxy. After `arm(n)`, the proxy cuts the connection at the nth commit. */
+async function behindProxy(url: string) {
   let left = 0
   let mode: 'lost' | 'applied' = 'lost'
   let cut = 0
   const replies = new Set<number>()
+  /** The connections whose open transaction concerns a saga. The worker's other commits do not count. */
+  const ofSagas = new Set<number>()
   const { hostname, port } = new URL(url)
   const proxy = await tcpProxy({
     target: { host: hostname, port: Number(port) },
     onChunk: (piece, direction, connection) => {
       if (direction === 'down') return replies.delete(connection) ? 'cut' : undefined
+      if (piece.includes('holdfast_work')) ofSagas.add(connection)
+      else if (piece.includes('begin')) ofSagas.delete(connection)
       // A claim, and a batch without additional statements, use autocommit, so they send no COMMIT.
       if (!['commit\0', 'with held as', 'picked as materialized'].some((text) => piece.includes(text)))
         return undefined
-      if (left === 0 || --left > 0) return undefined
+      if (!ofSagas.has(connection) || left === 0 || --left > 0) return undefined
       cut += 1
       if (mode === 'lost') return 'cut'
       replies.add(connection)
@@ -43,11 +41,9 @@ async function cuttingStore(url: string) {
   })
   const through = new URL(url)
   through.port = String(proxy.port)
-  const pool = new pg.Pool({ connectionString: through.href, max: 8 })
-  pool.on('error', () => {})
-  pool.on('connect', (client) => client.on('error', () => {}))
+  const hf = holdfast(through.href, { schema: 'public', prepare: false, maxConnections: 8 })
   return {
-    store: storeOnPool(pool, { prepare: false }),
+    hf,
     /** The number of connections cut so far. */
     get cuts() {
       return cut
@@ -57,7 +53,7 @@ async function cuttingStore(url: string) {
       mode = how
     },
     async [Symbol.asyncDispose]() {
-      await pool.end()
+      await hf.close()
       await proxy.close()
     },
   }
@@ -72,24 +68,18 @@ it.each([
   'applies each effect once if any one COMMIT is %s and its reply never arrives, in a saga that %s',
   async (mode, how) => {
     await using opened = await onPostgres.open()
-    const { store: direct } = opened
-    await using cutting = await cuttingStore(opened.at)
-    const { store } = cutting
-    const outbox = createOutbox(store)
-    const order = saga('order', async (s) => {
+    const { hf: direct } = opened
+    await using cutting = await behindProxy(opened.at)
+    const { hf } = cutting
+    const told = hf.topic('told', { events: { told: v.string(), untold: v.string() }, key: (id) => id })
+    async function code(s: SagaContext) {
       const id = s.sagaId
       await s.transaction('reserve', (tx) => note(tx, id, 'reserved'), {
         retry: { maxAttempts: 20, ...quick },
         compensateRetry: { maxAttempts: 20, ...quick },
         compensate: (tx) => note(tx, id, 'released'),
       })
-      await s.message(
-        'tell',
-        commands(outbox, 'told', s.sagaId),
-        'told',
-        {},
-        { compensate: { type: 'untold', data: {} } },
-      )
+      await s.message('tell', told, 'told', id, { compensate: { type: 'untold', data: id } })
       const n = await s.step('local', () => 1)
       const m = await s.transaction(
         'pack',
@@ -105,8 +95,9 @@ it.each([
       )
       if (how === 'compensates') throw new Error('nobody came')
       return m
-    })
-    await using _runner = await startRunner(store, [order])
+    }
+    const order = direct.saga('order', code)
+    await using _worker = await startWorker(hf, [hf.saga('order', code)])
     for (let at = 1; at <= COMMITS; at++) {
       const id = `${at}`
       const handle = await order.start(direct, undefined, { id })
@@ -119,7 +110,7 @@ it.each([
       expect(await publishedPhases(direct, id), id).toEqual(
         how === 'completes' ? ['do'] : ['compensate', 'do'],
       )
-      const shown = await sagaOperations(direct).get(id)
+      const shown = await storedSaga(direct, id)
       const steps = shown.entries.map((entry) => entry.step)
       expect(new Set(steps).size, id).toBe(steps.length)
     }
@@ -130,9 +121,6 @@ it.each([
 )
 
 /** Returns the phases of the saga's published messages. Ignores duplicate ids, as a consumer would. */
-async function publishedPhases(store: Store, id: string): Promise<string[]> {
-  const rows = await store.query<{ message_id: string }>(
-    sql`select distinct message_id from ${store.table('outbox')} where message_key = ${id} order by message_id`,
-  )
-  return rows.map((row) => row.message_id.split(':').at(-1) as string)
+async function publishedPhases(hf: Hf, id: string): Promise<string[]> {
+  return (await messageIdsOf(hf, id)).map((messageId) => messageId.split(':').at(-1) as string)
 }

@@ -1,37 +1,44 @@
 /** The journal's store loses its latest commits while a runner has sagas in memory and keeps its leases. */
 
+import { HoldfastError, type SagaContext, sql } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { until } from '#support/wait'
-import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { Store } from '../../../src/store/store.ts'
-import type { SagaContext } from '../../../src/work/definition/definition.ts'
-import { saga } from '../engine.ts'
-import { sagaOperations } from '../operator/operations.ts'
-import { database } from '../parts.ts'
+import { countWork } from '../operator/operate.ts'
 import { note } from '../program.ts'
-import { effectsOf, gate, keepStateAt, type OpenedStore, startRunner, stores } from '../stores.ts'
+import {
+  effectsOf,
+  gate,
+  type Hf,
+  keepStateAt,
+  type OpenedStore,
+  startWorker,
+  stores,
+  untilParked,
+} from '../stores.ts'
 
 const LONG_LEASE = { ttlMs: 120_000 }
-const write = (s: SagaContext, what: string, other?: Store) =>
-  s.transaction(what, (tx) => note(tx, s.sagaId, what), other && { on: database(other) })
+const write = (s: SagaContext, what: string, other?: Hf) =>
+  s.transaction(what, (tx) => note(tx, s.sagaId, what), other && { on: other })
 
 /**
  * Defines a saga with two concurrent bookings. `swapCalls` starts it, and restores the store while the flight
  * is being booked. In the next run the hotel comes first, and takes the journal position of the flight.
  */
-function swappingTrip(book: (s: SagaContext, what: 'flight' | 'hotel') => Promise<unknown>) {
+function swappingTrip(
+  { hf, at }: OpenedStore,
+  book: (s: SagaContext, what: 'flight' | 'hotel') => Promise<unknown>,
+) {
   const [search, secondSearch] = [gate(), gate()]
   const searches = [search, secondSearch]
-  const trip = saga('trip', (s) =>
+  const trip = hf.saga('trip', (s) =>
     Promise.all([
       s.step('search', () => searches.shift()?.pass()).then(() => book(s, 'flight')),
       s.receive('dates').then(() => book(s, 'hotel').finally(secondSearch.open)),
     ]),
   )
-  async function swapCalls({ store, at }: OpenedStore, flightBegun: Promise<void>) {
-    const handle = await trip.start(store, undefined)
+  async function swapCalls(flightBegun: Promise<void>) {
+    const handle = await trip.start(hf, undefined)
     await search.reached
     const goBack = await keepStateAt(at)
     search.open()
@@ -49,19 +56,19 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     'repeats the transactions that the restore has undone, for a saga that was %s during the backup',
     async (where) => {
       await using opened = await open()
-      const { store, at } = opened
-      const { store: bank } = await opened.second()
+      const { hf, at } = opened
+      const { hf: bank } = await opened.second()
       const [before, after] = [gate(), gate()]
-      const order = saga('order', async (s) => {
+      const order = hf.saga('order', async (s) => {
         await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
         await write(s, 'reserve')
         await write(s, 'charge', bank)
         await s.step('after', after.pass)
         await write(s, 'ship')
       })
-      await using runner = await startRunner(store, [order], LONG_LEASE)
-      const handle = await order.start(store, undefined, { id: 'a' })
-      await (where === 'parked' ? until(() => runner.stats().inMemory === 0) : before.reached)
+      await using _worker = await startWorker(hf, [order], LONG_LEASE)
+      const handle = await order.start(hf, undefined, { id: 'a' })
+      await (where === 'parked' ? untilParked(handle) : before.reached)
       const goBack = await keepStateAt(at)
       before.open()
       await until(() => handle.signal('go', 1, { id: 'go' }))
@@ -71,7 +78,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
       after.open()
       await handle.result()
       expect(await handle.state()).toBe('completed')
-      expect(await effectsOf(store, 'a')).toEqual(['reserve', 'ship'])
+      expect(await effectsOf(hf, 'a')).toEqual(['reserve', 'ship'])
       expect(await effectsOf(bank, 'a')).toEqual(['charge'])
     },
   )
@@ -80,15 +87,15 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     await using opened = await open()
     const slow = gate()
     const booked: string[] = []
-    const { trip, swapCalls } = swappingTrip((s, what) =>
+    const { trip, swapCalls } = swappingTrip(opened, (s, what) =>
       s.step(what, async () => {
         if (what === 'flight') await slow.pass()
         booked.push(what)
         return what
       }),
     )
-    await using _runner = await startRunner(opened.store, [trip], LONG_LEASE)
-    const handle = await swapCalls(opened, slow.reached)
+    await using _worker = await startWorker(opened.hf, [trip], LONG_LEASE)
+    const handle = await swapCalls(slow.reached)
     slow.open()
     expect(await handle.result()).toEqual(['flight', 'hotel'])
     expect(booked.sort()).toEqual(['flight', 'hotel'])
@@ -99,7 +106,7 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
     const slow = gate()
     const attempts = [slow.pass]
     const cancelled: string[] = []
-    const { trip, swapCalls } = swappingTrip(async (s, what) => {
+    const { trip, swapCalls } = swappingTrip(opened, async (s, what) => {
       await s.step(what, () => (what === 'flight' ? attempts.shift()?.() : undefined), {
         // Keep this short, because the worker waits for the lost attempt to time out before it begins
         // another.
@@ -108,8 +115,8 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
       })
       if (what === 'flight') throw new HoldfastError('STEP_REFUSED', { reason: 'too expensive' })
     })
-    await using _runner = await startRunner(opened.store, [trip], { ...LONG_LEASE, abandonTimeoutMs: 20 })
-    const handle = await swapCalls(opened, slow.reached)
+    await using _worker = await startWorker(opened.hf, [trip], { ...LONG_LEASE, abandonTimeoutMs: 20 })
+    const handle = await swapCalls(slow.reached)
     await until(async () => (await handle.state()) === 'failed')
     expect(cancelled).toEqual(['flight', 'hotel'])
     slow.open()
@@ -119,42 +126,42 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
 
   it('runs sagas that start after the restore, and does not recreate a lost saga', async () => {
     await using opened = await open()
-    const { store, at } = opened
+    const { hf, store, at } = opened
     const slow = gate()
-    const order = saga('order', async (s, when: string) => {
+    const order = hf.saga('order', async (s, when: string) => {
       await s.step('slow', slow.pass)
       await write(s, when)
     })
-    await using runner = await startRunner(store, [order], LONG_LEASE)
+    await using worker = await startWorker(hf, [order], LONG_LEASE)
     const goBack = await keepStateAt(at)
-    for (const id of ['lost', 'again']) await order.start(store, 'before', { id })
+    for (const id of ['lost', 'again']) await order.start(hf, 'before', { id })
     await goBack()
     await until(() => store.read('select 1'))
-    for (const id of ['again', 'new']) await order.start(store, 'after', { id })
-    await store.transaction((tx) => order.start(tx, 'after', { id: 'joined' }))
+    for (const id of ['again', 'new']) await order.start(hf, 'after', { id })
+    await hf.transaction((tx) => order.start(tx, 'after', { id: 'joined' }))
     slow.open()
     for (const id of ['again', 'new', 'joined']) {
-      await order.get(store, id).result()
-      expect(await effectsOf(store, id)).toEqual(['after'])
+      await order.get(id).result()
+      expect(await effectsOf(hf, id)).toEqual(['after'])
     }
-    await until(() => runner.stats().inMemory === 0)
-    expect(await sagaOperations(store).count({ ids: ['lost'] })).toBe(0)
-    expect(await effectsOf(store, 'lost')).toEqual([])
+    expect(await worker.drain()).toBe(true)
+    expect(await countWork(hf, { ids: ['lost'] })).toBe(0)
+    expect(await effectsOf(hf, 'lost')).toEqual([])
   })
 
   it('delivers a signal that reuses the number of a lost signal', async () => {
     await using opened = await open()
-    const { store, at } = opened
+    const { hf, store, at } = opened
     const slow = gate()
     const hasFirst = deferred<void>()
-    const order = saga('order', async (s) => {
+    const order = hf.saga('order', async (s) => {
       await s.step('slow', slow.pass)
       const first = await s.receive('item')
       hasFirst.resolve()
       return [first, await s.receive('item')]
     })
-    await using _runner = await startRunner(store, [order], LONG_LEASE)
-    const handle = await order.start(store, undefined)
+    await using _worker = await startWorker(hf, [order], LONG_LEASE)
+    const handle = await order.start(hf, undefined)
     const goBack = await keepStateAt(at)
     await until(() => handle.signal('item', 'lost', { id: 'lost' }))
     await until(
@@ -170,16 +177,23 @@ describe.each(stores)('a store that is restored from a backup, on $name', ({ ope
 
   it('continues although a participant has seen epochs that the store has lost', async () => {
     await using opened = await open()
-    const { store, at } = opened
-    const { store: bank } = await opened.second()
-    const order = saga('order', (s) => write(s, 'charge', bank))
-    const handle = await order.start(store, undefined, { id: 'a' })
+    const { hf, store, at } = opened
+    const { hf: bank } = await opened.second()
+    const epoch = async () => Number((await store.read('select epoch from holdfast_work'))[0]?.epoch)
+    let isRestored = false
+    // The saga is parked before each retry, so each attempt raises its epoch.
+    const failEarly = async () => {
+      if (!isRestored && (await epoch()) < 4) throw new Error('too early')
+    }
+    const order = hf.saga('order', async (s) => {
+      await s.step('wait', failEarly, { retry: { maxAttempts: 100, initialDelayMs: 200, maxDelayMs: 200 } })
+      await write(s, 'charge', bank)
+    })
+    const handle = await order.start(hf, undefined, { id: 'a' })
     const goBack = await keepStateAt(at)
-    for (let i = 0; i < 3; i++)
-      await (await startRunner(store, [saga('order', (s) => s.receive('x'))])).stop()
-    await handle.signal('wake up')
-    await using _runner = await startRunner(store, [order])
+    await using _worker = await startWorker(hf, [order])
     await handle.result()
+    isRestored = true
     await goBack()
     await until(async () => (await handle.state()) === 'completed')
     expect(await effectsOf(bank, 'a')).toEqual(['charge'])

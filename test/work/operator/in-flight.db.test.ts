@@ -1,3 +1,4 @@
+import { sql } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { openSqlite } from '#support/sqlite'
 import { sqlite } from '#support/store-engines'
@@ -5,24 +6,8 @@ import { inThisRun } from '#support/stores'
 import { until } from '#support/wait'
 import { readInFlight } from '../../../src/admin/queries/work-in-flight.ts'
 import { judgeWork, readWorkFacts } from '../../../src/maintenance/doctor/work.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { saga } from '../engine.ts'
-import { startRunner, stores } from '../stores.ts'
-
-const fine = saga('fine', async (s) => s.step('one', () => 1))
-const stuck = saga('stuck', async (s) => {
-  await s.step('pay', () => 1, {
-    compensate: () => {
-      throw Object.assign(new Error('the bank says no'), { final: true })
-    },
-  })
-  throw new Error('no')
-})
-const waits = saga('waits', (s) => s.receive('go'))
-const busy = saga('busy', (s) =>
-  s.step('work', ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve))),
-)
+import { startWorker, stores } from '../stores.ts'
 
 const levels = async (store: Store) =>
   judgeWork(await readWorkFacts(store)).map(({ level, check }) => `${level} ${check}`)
@@ -30,7 +15,20 @@ const levels = async (store: Store) =>
 describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
   it('distinguishes running, unattended, overdue and stuck sagas', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
+    const fine = hf.saga('fine', async (s) => s.step('one', () => 1))
+    const stuck = hf.saga('stuck', async (s) => {
+      await s.step('pay', () => 1, {
+        compensate: () => {
+          throw Object.assign(new Error('the bank says no'), { final: true })
+        },
+      })
+      throw new Error('no')
+    })
+    const waits = hf.saga('waits', (s) => s.receive('go'))
+    const busy = hf.saga('busy', (s) =>
+      s.step('work', ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve))),
+    )
     expect(await readInFlight(store)).toEqual({
       inFlight: 0,
       isCapped: false,
@@ -42,13 +40,13 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
       stepMs: undefined,
       stuckWork: [],
     })
-    await waits.start(store, undefined, { id: 'w' })
+    await waits.start(hf, undefined, { id: 'w' })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 1, unattended: 1, overdue: 0 })
     expect(await levels(store)).toEqual(['warning work-unattended'])
 
-    const runner = await startRunner(store, [fine, stuck, waits])
-    await fine.run(store, undefined)
-    await expect(stuck.run(store, undefined, { id: 's' })).rejects.toThrow(/stuck/)
+    const worker = await startWorker(hf, [fine, stuck, waits])
+    await fine.run(undefined)
+    await expect(stuck.run(undefined, { id: 's' })).rejects.toThrow(/stuck/)
     await until(async () => (await readInFlight(store)).unattended === 0, {
       what: 'the runner to hold all partitions',
     })
@@ -60,10 +58,10 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     expect(await levels(store)).toEqual(['warning work-stuck'])
 
     // A high priority moves the poll time into the past. That alone must not make a saga overdue.
-    await runner.stop()
-    const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
-    await busy.start(store, undefined)
-    await fine.start(store, undefined, { id: 'u', priority: 1_000 })
+    await worker.stop()
+    const full = await startWorker(hf, [fine, waits, busy], { concurrency: 1 })
+    await busy.start(hf, undefined)
+    await fine.start(hf, undefined, { id: 'u', priority: 1_000 })
     await until(async () => (await readInFlight(store)).unattended === 0, {
       what: 'the runner to hold all partitions',
     })

@@ -1,26 +1,24 @@
 import { writeFileSync } from 'node:fs'
+import { sql } from 'holdfast'
+import { checkUpgrade, createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import { checkUpgrade } from '../../../src/work/operator/check-upgrade.ts'
 import { latestTick, nextTick } from '../../../src/work/schedules/ticks.ts'
-import { adminOf } from '../../admin/on-store.ts'
 import { holdfast } from '../../cli/run.ts'
-import { saga } from '../engine.ts'
-import { quick, startRunner, stores } from '../stores.ts'
+import { quick, startWorker, stores, untilParked } from '../stores.ts'
 
 describe.each(stores)('operating sagas on $name', ({ name, open }) => {
   const address = (at: string) => (name === 'sqlite' ? `sqlite:${at}` : at)
 
   it('the CLI shows why a saga is stuck, and resolves it with retry, skip or compensate', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const cli = (...args: string[]) => holdfast(['sagas', ...args, '--store', address(opened.at)])
     let closed = true
     const log: string[] = []
-    const order = saga('order', async (s, how: string) => {
+    const order = hf.saga('order', async (s, how: string) => {
       await s.step('hold', () => {}, { compensate: () => void log.push(`compensate ${how}`) })
       const f = await s.pivot('pay', () => 7)
       return f.step(
@@ -32,9 +30,9 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
         { retry: { maxAttempts: 2, ...quick } },
       )
     })
-    await using _runner = await startRunner(store, [order])
+    await using _worker = await startWorker(hf, [order])
     const handles = await Promise.all(
-      ['retry', 'skip', 'back'].map((how) => order.start(store, how, { id: how })),
+      ['retry', 'skip', 'back'].map((how) => order.start(hf, how, { id: how })),
     )
     for (const handle of handles) await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     const shown = await cli('show', 'retry')
@@ -83,17 +81,17 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
 
   it('the CLI shows the reason for a wait, and can signal, rewind and cancel a saga', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const cli = (...args: string[]) => holdfast(['sagas', ...args, '--store', address(opened.at)])
     let runs = 0
-    const ask = saga('ask', async (s) => {
+    const ask = hf.saga('ask', async (s) => {
       const first = await s.step('first', () => (runs += 1))
       const answer = await (s.receive('answer') as Promise<number>)
       return [first, answer]
     })
-    await using runner = await startRunner(store, [ask])
-    const handle = await ask.start(store, undefined, { id: 'q' })
-    await until(() => runner.stats().inMemory === 0)
+    await using _worker = await startWorker(hf, [ask])
+    const handle = await ask.start(hf, undefined, { id: 'q' })
+    await untilParked(handle)
     expect((await cli('show', 'q')).out).toContain('It is waiting for signal "answer"')
     expect((await cli('signal', 'q', 'answer', '42')).code).toBe(0)
     expect(await handle.result()).toEqual([1, 42])
@@ -108,37 +106,37 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const accepted = ['--accept-repeat', 'first', '--accept-repeat', 'other']
     expect((await cli('retry', 'q', '--from', 'first', ...accepted)).code).toBe(0)
     expect(await handle.result()).toEqual([2, 42])
-    await ask.start(store, undefined, { id: 'c' })
+    await ask.start(hf, undefined, { id: 'c' })
     expect((await cli('cancel', 'c')).code).toBe(0)
-    await expect(ask.get(store, 'c').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
+    await expect(ask.get('c').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect((await cli('list')).out).toMatch(/^1 completed, 1 cancelled\n/)
   })
 
   it('checkUpgrade reports incompatible code, and deploying that code makes the saga stuck', async () => {
     await using opened = await open()
-    const { store } = opened
-    const old = saga('grow', async (s, input: { n: number }) => {
+    const { hf } = opened
+    const old = hf.saga('grow', async (s, input: { n: number }) => {
       await s.step('one', input, () => 1)
       await s.receive('go')
       return 'old'
     })
     {
-      await using runner = await startRunner(store, [old])
-      await old.start(store, { n: 1 }, { id: 'g' })
-      await until(() => runner.stats().inMemory === 0)
+      await using _worker = await startWorker(hf, [old])
+      const handle = await old.start(hf, { n: 1 }, { id: 'g' })
+      await untilParked(handle)
     }
-    const renamed = saga('grow', async (s, input: { n: number }) => {
+    const renamed = hf.saga('grow', async (s, input: { n: number }) => {
       await s.step('uno', input, () => 1)
       await s.receive('go')
       return 'new'
     })
-    const otherInput = saga('grow', async (s, input: { n: number }) => {
+    const otherInput = hf.saga('grow', async (s, input: { n: number }) => {
       await s.step('one', { n: input.n + 1 }, () => 1)
       await s.receive('go')
       return 'new'
     })
-    const shorter = saga('grow', async () => 'new')
-    const patched = saga('grow', async (s, input: { n: number }) => {
+    const shorter = hf.saga('grow', async () => 'new')
+    const patched = hf.saga('grow', async (s, input: { n: number }) => {
       await s.step('one', input, () => 1)
       await s.receive('go')
       if (s.patched('two')) await s.step('two', () => 2)
@@ -149,28 +147,28 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       [otherInput, '- journal: step "one"\n+ code:    step "one" with a different input'],
       [shorter, '- journal: step "one"\n+ code:    no such call'],
     ] as const) {
-      expect((await checkUpgrade(store, [code])).problems).toEqual([
+      expect((await checkUpgrade(hf, [code])).problems).toEqual([
         { id: 'g', name: 'grow', state: 'waiting', problem: expect.stringContaining(text) },
       ])
     }
-    expect(await checkUpgrade(store, [patched])).toEqual({ checked: 1, problems: [] })
+    expect(await checkUpgrade(hf, [patched])).toEqual({ checked: 1, problems: [] })
     {
-      await using _runner = await startRunner(store, [renamed])
-      await renamed.get(store, 'g').signal('go')
-      await until(async () => (await adminOf(store).workItem('g'))?.why.includes('code: step "uno"'))
+      await using _worker = await startWorker(hf, [renamed])
+      await renamed.get('g').signal('go')
+      await until(async () => (await createAdmin(hf).workItem('g'))?.why.includes('code: step "uno"'))
     }
-    await using _runner = await startRunner(store, [patched])
-    expect(await patched.get(store, 'g').result()).toBe('new')
+    await using _worker = await startWorker(hf, [patched])
+    expect(await patched.get('g').result()).toBe('new')
   })
 
   it('total and per-key concurrency limits hold across two runners', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let running = 0
     let most = 0
     const perKey = new Map<string, number>()
     let mostPerKey = 0
-    const limited = saga(
+    const limited = hf.saga(
       'limited',
       async (s, key: string) => {
         await s.step('work', async () => {
@@ -185,10 +183,10 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       },
       { concurrency: 3, key: (key) => key, concurrencyPerKey: 1 },
     )
-    await using _a = await startRunner(store, [limited])
-    await using _b = await startRunner(store, [limited])
+    await using _a = await startWorker(hf, [limited])
+    await using _b = await startWorker(hf, [limited])
     const handles = await Promise.all(
-      Array.from({ length: 12 }, (_, i) => limited.start(store, `k${i % 4}`, { id: `l${i}` })),
+      Array.from({ length: 12 }, (_, i) => limited.start(hf, `k${i % 4}`, { id: `l${i}` })),
     )
     await Promise.all(handles.map((handle) => handle.result()))
     expect(most).toBeLessThanOrEqual(3)
@@ -197,14 +195,14 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
 
   it('sagas above the rate limit wait for the next window', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const times: number[] = []
-    const rated = saga('rated', async (s) => s.step('work', () => void times.push(performance.now())), {
+    const rated = hf.saga('rated', async (s) => s.step('work', () => void times.push(performance.now())), {
       rate: { limit: 2, perMs: 300 },
     })
-    await using _runner = await startRunner(store, [rated])
+    await using _worker = await startWorker(hf, [rated])
     const before = performance.now()
-    const handles = await Promise.all(Array.from({ length: 5 }, () => rated.start(store, undefined)))
+    const handles = await Promise.all(Array.from({ length: 5 }, () => rated.start(hf, undefined)))
     await Promise.all(handles.map((handle) => handle.result()))
     times.sort((a, b) => a - b)
     // Measure from `before`, because the first rate window cannot have begun earlier.
@@ -214,50 +212,53 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
 
   it('sagas with a higher priority run first, and delayed sagas wait', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const order: string[] = []
     const gate = deferred<void>()
-    const job = saga('job', async (s) =>
+    const job = hf.saga('job', async (s) =>
       s.step('work', () => (s.sagaId === 'first' ? gate.promise : void order.push(s.sagaId))),
     )
-    await using runner = await startRunner(store, [job], { concurrency: 1 })
-    await runner.ready
-    await job.start(store, undefined, { id: 'first' })
-    await job.start(store, undefined, { id: 'low' })
-    await job.start(store, undefined, { id: 'high', priority: 5 })
+    await using _worker = await startWorker(hf, [job], { concurrency: 1 })
+    await job.start(hf, undefined, { id: 'first' })
+    await job.start(hf, undefined, { id: 'low' })
+    await job.start(hf, undefined, { id: 'high', priority: 5 })
     // This saga starts last, so that it is due last however long the other starts take.
     const before = performance.now()
-    await job.start(store, undefined, { id: 'later', delayMs: 600 })
+    await job.start(hf, undefined, { id: 'later', delayMs: 600 })
     gate.resolve()
-    await Promise.all(['later', 'low', 'high'].map((id) => job.get(store, id).result()))
+    await Promise.all(['later', 'low', 'high'].map((id) => job.get(id).result()))
     expect(order).toEqual(['high', 'low', 'later'])
     expect(performance.now() - before).toBeGreaterThan(590)
   })
 
   it('a recurring saga starts once per tick even with two runners', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const ticks: string[] = []
-    const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
-    const schedules = [{ name: 'every second', cron: '* * * * * *', definition: tick }]
-    await using _a = await startRunner(store, [tick], { schedules })
-    await using _b = await startRunner(store, [tick], { schedules })
+    const tick = hf.saga('tick', async (s, at: Date) =>
+      s.step('note', () => void ticks.push(at.toISOString())),
+    )
+    const schedule = hf.cron('every second', '* * * * * *', tick)
+    await using _a = await startWorker(hf, [schedule])
+    await using _b = await startWorker(hf, [schedule])
     await until(() => ticks.length >= 2)
     expect(new Set(ticks).size).toBe(ticks.length)
   })
 
   it('a recurring saga starts only for the latest of several missed ticks', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const ticks: string[] = []
-    const tick = saga('tick', async (s, at: Date) => s.step('note', () => void ticks.push(at.toISOString())))
-    const schedules = [{ name: 'yearly', cron: '0 0 1 1 *', definition: tick }]
+    const tick = hf.saga('tick', async (s, at: Date) =>
+      s.step('note', () => void ticks.push(at.toISOString())),
+    )
+    const schedule = hf.cron('yearly', '0 0 1 1 *', tick)
     const missedSince = Date.UTC(2000, 5, 1)
     await store.execute(
       sql`insert into ${store.table('work_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '0 0 1 1 *', 'UTC')`,
     )
-    await using _a = await startRunner(store, [tick], { schedules })
-    await using _b = await startRunner(store, [tick], { schedules })
+    await using _a = await startWorker(hf, [schedule])
+    await using _b = await startWorker(hf, [schedule])
     await until(() => ticks.length > 0)
     const lastMs = await until(async () => {
       const [row] = await store.query<{ ms: number }>(
@@ -271,7 +272,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
 
   it('check-upgrade loads a module and exits with status 1 if a saga would break', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     using folder = tempFolder('module')
     const file = folder.file('sagas.mjs')
     writeFileSync(
@@ -279,13 +280,13 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       `const saga = { name: 'm', options: {}, code: (s) => s.step('b', () => 1) }
        export const one = { [Symbol.for('holdfast.work')]: { definition: saga } }`,
     )
-    const m = saga('m', async (s) => {
+    const m = hf.saga('m', async (s) => {
       await s.step('a', () => 1)
       await s.receive('go')
     })
-    await using runner = await startRunner(store, [m])
-    await m.start(store, undefined, { id: 'x' })
-    await until(() => runner.stats().inMemory === 0)
+    await using _worker = await startWorker(hf, [m])
+    const handle = await m.start(hf, undefined, { id: 'x' })
+    await untilParked(handle)
     const { code, out } = await holdfast([
       'sagas',
       'check-upgrade',

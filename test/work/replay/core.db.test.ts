@@ -1,11 +1,8 @@
+import { type OwnTransaction, sql } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { inThisRun } from '#support/stores'
 import { until } from '#support/wait'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction } from '../../../src/store/store.ts'
-import { saga } from '../engine.ts'
-import { database } from '../parts.ts'
-import { effectsOf, journalOf, quick, startRunner, stores } from '../stores.ts'
+import { effectsOf, journalOf, quick, startWorker, stores, untilParked } from '../stores.ts'
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
@@ -15,9 +12,9 @@ const A_KEY = expect.stringMatching(/^[\da-f-]{36}$/)
 describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
   it('run their steps in order, pass results between steps, and return an output', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const keys: string[] = []
-    const add = saga('add', async (s, input: { a: number }) => {
+    const add = hf.saga('add', async (s, input: { a: number }) => {
       const first = await s.step('first', ({ idempotencyKey: key }) => {
         keys.push(key)
         return input.a + 1
@@ -28,42 +25,42 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       })
       return second.n * 10
     })
-    await using _runner = await startRunner(store, [add])
-    expect(await add.run(store, { a: 1 }, { id: 'x' })).toBe(30)
+    await using _worker = await startWorker(hf, [add])
+    expect(await add.run({ a: 1 }, { id: 'x' })).toBe(30)
     expect(keys).toEqual([A_KEY, A_KEY])
     expect(keys[0]).not.toBe(keys[1])
-    expect(await journalOf(store, 'x')).toEqual(['first done', 'second done'])
-    const again = await add.start(store, { a: 1 }, { id: 'x' })
+    expect(await journalOf(hf, 'x')).toEqual(['first done', 'second done'])
+    const again = await add.start(hf, { a: 1 }, { id: 'x' })
     expect(await again.result()).toBe(30)
     expect(keys.length).toBe(2)
-    await expect(add.start(store, { a: 2 }, { id: 'x' })).rejects.toMatchObject({ code: 'WORK_ID_TAKEN' })
+    await expect(add.start(hf, { a: 2 }, { id: 'x' })).rejects.toMatchObject({ code: 'WORK_ID_TAKEN' })
   })
 
   it('exist only when the transaction that started them commits', async () => {
     await using opened = await open()
-    const { store } = opened
-    const noop = saga('noop', async (s) => s.transaction('t', (tx) => note(tx, s.sagaId, 'did')))
-    await using _runner = await startRunner(store, [noop])
+    const { hf } = opened
+    const noop = hf.saga('noop', async (s) => s.transaction('t', (tx) => note(tx, s.sagaId, 'did')))
+    await using _worker = await startWorker(hf, [noop])
     await expect(
-      store.transaction(async (tx) => {
+      hf.transaction(async (tx) => {
         await noop.start(tx, undefined, { id: 'never' })
         throw new Error('no')
       }),
     ).rejects.toThrow('no')
-    await expect(noop.get(store, 'never').result()).rejects.toMatchObject({ code: 'WORK_NOT_FOUND' })
-    const handle = await store.transaction(async (tx) => {
+    await expect(noop.get('never').result()).rejects.toMatchObject({ code: 'WORK_NOT_FOUND' })
+    const handle = await hf.transaction(async (tx) => {
       await note(tx, 'once', 'ordered')
       return noop.start(tx, undefined, { id: 'once' })
     })
     expect(await handle.result()).toBe(1)
-    expect(await effectsOf(store, 'once')).toEqual(['ordered', 'did'])
+    expect(await effectsOf(hf, 'once')).toEqual(['ordered', 'did'])
   })
 
   it('compensate successful steps in reverse order and skip the refused step', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: unknown[] = []
-    const book = saga('book', async (s) => {
+    const book = hf.saga('book', async (s) => {
       await s.step('flight', () => ({ seat: 7 }), {
         compensate: ({ result, idempotencyKey: key }) => void undone.push([key, result]),
       })
@@ -78,16 +75,16 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         { compensate: () => void undone.push('car') },
       )
     })
-    await using _runner = await startRunner(store, [book])
-    const handle = await book.start(store, undefined, { id: 'trip' })
+    await using _worker = await startWorker(hf, [book])
+    const handle = await book.start(hf, undefined, { id: 'trip' })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'WORK_FAILED',
       message: expect.stringContaining('none left'),
     })
     expect(undone).toEqual([[A_KEY, { seat: 7 }]])
-    expect(await effectsOf(store, 'trip')).toEqual(['room', 'no room'])
+    expect(await effectsOf(hf, 'trip')).toEqual(['room', 'no room'])
     expect(await handle.state()).toBe('failed')
-    expect(await journalOf(store, 'trip')).toEqual([
+    expect(await journalOf(hf, 'trip')).toEqual([
       'flight done compensated',
       'hotel done compensated',
       'car refused',
@@ -97,9 +94,9 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
 
   it('compensate a step whose outcome is unknown, without a result', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: unknown[] = []
-    const pay = saga('pay', async (s) => {
+    const pay = hf.saga('pay', async (s) => {
       await s.step(
         'charge',
         () => {
@@ -111,17 +108,17 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         },
       )
     })
-    await using _runner = await startRunner(store, [pay])
-    await expect(pay.run(store, undefined, { id: 'p' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
+    await using _worker = await startWorker(hf, [pay])
+    await expect(pay.run(undefined, { id: 'p' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['unknown'])
-    expect(await journalOf(store, 'p')).toEqual(['charge failed compensated', 'compensate done'])
+    expect(await journalOf(hf, 'p')).toEqual(['charge failed compensated', 'compensate done'])
   })
 
   it('abort an attempt that times out, and retry until the step succeeds', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let tries = 0
-    const flaky = saga('flaky', async (s) =>
+    const flaky = hf.saga('flaky', async (s) =>
       s.step(
         'slow',
         async ({ signal, attempt }) => {
@@ -133,17 +130,17 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         { timeoutMs: 30, retry: quick },
       ),
     )
-    await using _runner = await startRunner(store, [flaky])
-    expect(await flaky.run(store, undefined)).toBe(3)
+    await using _worker = await startWorker(hf, [flaky])
+    expect(await flaky.run(undefined)).toBe(3)
     expect(tries).toBe(3)
   })
 
   it('apply and compensate a transaction on another store exactly once', async () => {
     await using opened = await open()
-    const { store } = opened
-    const { store: kitchen } = await opened.second()
+    const { hf } = opened
+    const { hf: kitchen } = await opened.second()
     let fail = true
-    const cook = saga('cook', async (s) => {
+    const cook = hf.saga('cook', async (s) => {
       const dish = await s.transaction(
         'cook',
         async (tx) => {
@@ -151,7 +148,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
           return { dish: 'soup' }
         },
         {
-          on: database(kitchen),
+          on: kitchen,
           compensate: async (tx, { result }) =>
             void (await note(tx, s.sagaId, `thrown away ${result?.dish}`)),
         },
@@ -159,25 +156,25 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       if (fail) throw new Error('nobody is hungry')
       return dish
     })
-    await using _runner = await startRunner(store, [cook])
-    await expect(cook.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
+    await using _worker = await startWorker(hf, [cook])
+    await expect(cook.run(undefined, { id: 'a' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(await effectsOf(kitchen, 'a')).toEqual(['cooked', 'thrown away soup'])
     fail = false
-    expect(await cook.run(store, undefined, { id: 'b' })).toEqual({ dish: 'soup' })
+    expect(await cook.run(undefined, { id: 'b' })).toEqual({ dish: 'soup' })
     expect(await effectsOf(kitchen, 'b')).toEqual(['cooked'])
   })
 
   it('are parked while they wait for a signal, and receive each signal once', async () => {
     await using opened = await open()
-    const { store } = opened
-    const ask = saga('ask', async (s) => {
+    const { hf } = opened
+    const ask = hf.saga('ask', async (s) => {
       const first = await (s.receive('answer') as Promise<number>)
       const second = await (s.receive('answer') as Promise<number>)
       return [first, second]
     })
-    await using runner = await startRunner(store, [ask])
-    const handle = await ask.start(store, undefined, { id: 'q' })
-    await until(() => runner.stats().inMemory === 0, { what: 'the saga to be parked' })
+    await using _worker = await startWorker(hf, [ask])
+    const handle = await ask.start(hf, undefined, { id: 'q' })
+    await untilParked(handle)
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     await handle.signal('answer', 2)
@@ -187,8 +184,8 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
 
   it('throw WAIT_TIMEOUT if no signal arrives in time', async () => {
     await using opened = await open()
-    const { store } = opened
-    const ask = saga('ask', async (s) => {
+    const { hf } = opened
+    const ask = hf.saga('ask', async (s) => {
       try {
         return await (s.receive('answer', { timeoutMs: 20 }) as Promise<string>)
       } catch (error) {
@@ -196,15 +193,15 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         return (error as { code: string }).code
       }
     })
-    await using _runner = await startRunner(store, [ask])
-    expect(await ask.run(store, undefined)).toBe('WAIT_TIMEOUT')
+    await using _worker = await startWorker(hf, [ask])
+    expect(await ask.run(undefined)).toBe('WAIT_TIMEOUT')
   })
 
   it('compensate after a cancellation or a timeout, but not after the pivot', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: string[] = []
-    const order = saga('order', async (s, past: boolean) => {
+    const order = hf.saga('order', async (s, past: boolean) => {
       await s.step('a', () => {}, { compensate: () => void log.push('compensate a') })
       const go = past ? await s.pivot('point', () => {}) : s
       await (go as typeof s).step('long', ({ signal }) =>
@@ -215,9 +212,9 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       if (past) await go.receive('go on')
       return 'done'
     })
-    await using _runner = await startRunner(store, [order])
-    const back = await order.start(store, false, { id: 'back' })
-    await until(async () => (await journalOf(store, 'back')).includes('long begun'))
+    await using _worker = await startWorker(hf, [order])
+    const back = await order.start(hf, false, { id: 'back' })
+    await until(async () => (await journalOf(hf, 'back')).includes('long begun'))
     await back.cancel()
     await expect(back.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(log).toEqual(['compensate a'])
@@ -225,13 +222,13 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     // time.
     for (let totalTimeoutMs = 100, hasGotThere = false; !hasGotThere; totalTimeoutMs *= 2) {
       log.length = 1
-      const late = await order.start(store, false, { totalTimeoutMs })
+      const late = await order.start(hf, false, { totalTimeoutMs })
       await expect(late.result()).rejects.toMatchObject({ details: { error: { code: 'WORK_TIMEOUT' } } })
       expect(await late.state()).toBe('failed')
-      hasGotThere = (await journalOf(store, late.id)).some((call) => call.startsWith('long '))
+      hasGotThere = (await journalOf(hf, late.id)).some((call) => call.startsWith('long '))
     }
-    const past = await order.start(store, true, { id: 'past' })
-    await until(async () => (await journalOf(store, 'past')).includes('long done'))
+    const past = await order.start(hf, true, { id: 'past' })
+    await until(async () => (await journalOf(hf, 'past')).includes('long done'))
     await past.cancel()
     await past.signal('go on')
     expect(await past.result()).toBe('done')
@@ -240,23 +237,23 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
 
   it('reject calls on the old context after the pivot, without running them', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let effects = 0
-    const order = saga('order', async (s) => {
+    const order = hf.saga('order', async (s) => {
       const forward = await s.pivot('point', () => 'sold')
       const refused = await s.step('late', () => (effects += 1)).catch((e) => (e as { code: string }).code)
       return [forward.result, refused, await forward.step('after', () => 1)]
     })
-    await using _runner = await startRunner(store, [order])
-    expect(await order.run(store, undefined)).toEqual(['sold', 'PIVOT_PASSED', 1])
+    await using _worker = await startWorker(hf, [order])
+    expect(await order.run(undefined)).toEqual(['sold', 'PIVOT_PASSED', 1])
     expect(effects).toBe(0)
   })
 
   it('confirm reservations if the code returns, and cancel them if it throws', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: string[] = []
-    const courier = saga('courier', async (s, ok: boolean) => {
+    const courier = hf.saga('courier', async (s, ok: boolean) => {
       await s.tcc('courier', {
         try: () => ({ slot: 3 }),
         confirm: ({ result }) => void log.push(`confirm ${result?.slot}`),
@@ -265,17 +262,17 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       await s.step('other', () => void log.push('other'))
       if (!ok) throw new Error('no')
     })
-    await using _runner = await startRunner(store, [courier])
-    await courier.run(store, true)
-    await expect(courier.run(store, false)).rejects.toMatchObject({ code: 'WORK_FAILED' })
+    await using _worker = await startWorker(hf, [courier])
+    await courier.run(true)
+    await expect(courier.run(false)).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(log).toEqual(['other', 'confirm 3', 'other', 'cancel 3'])
   })
 
   it('run branches at the same time, and abort the others when one fails', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: string[] = []
-    const trip = saga('trip', async (s, fail: boolean) =>
+    const trip = hf.saga('trip', async (s, fail: boolean) =>
       s.all('book', {
         flight: async (b) =>
           b.step('reserve', () => 'LH1', { compensate: () => void log.push('compensate flight') }),
@@ -292,22 +289,22 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         },
       }),
     )
-    await using _runner = await startRunner(store, [trip])
-    expect(await trip.run(store, false, { id: 'ok' })).toEqual({ flight: 'LH1', hotel: 12 })
-    await expect(trip.run(store, true, { id: 'no' })).rejects.toThrow('full')
+    await using _worker = await startWorker(hf, [trip])
+    expect(await trip.run(false, { id: 'ok' })).toEqual({ flight: 'LH1', hotel: 12 })
+    await expect(trip.run(true, { id: 'no' })).rejects.toThrow('full')
     expect(log).toEqual(['compensate flight'])
-    expect(await journalOf(store, 'ok')).toContain('book/hotel/reserve done')
+    expect(await journalOf(hf, 'ok')).toContain('book/hotel/reserve done')
   })
 
   it('compensate a step that was aborted because another branch failed', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let charged = (): void => {}
     const effect = new Promise<void>((resolve) => {
       charged = resolve
     })
     const undone: unknown[] = []
-    const book = saga('book', async (s) => {
+    const book = hf.saga('book', async (s) => {
       await s.all('both', {
         card: (b) =>
           b.step(
@@ -324,17 +321,17 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
         },
       })
     })
-    await using _runner = await startRunner(store, [book])
-    const handle = await book.start(store, undefined, { id: 'both' })
+    await using _worker = await startWorker(hf, [book])
+    const handle = await book.start(hf, undefined, { id: 'both' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual([[A_KEY, undefined]])
   })
 
   it('compensate the losing branches of s.race before they continue', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: string[] = []
-    const race = saga('race', async (s) => {
+    const race = hf.saga('race', async (s) => {
       const won = await s.race('offer', {
         slow: async (b) => {
           await b.step('ask', () => {}, { compensate: () => void log.push('compensate slow') })
@@ -350,37 +347,34 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       await s.step('after', () => void log.push(`after ${won}`))
       return won
     })
-    await using _runner = await startRunner(store, [race])
-    expect(await race.run(store, undefined, { id: 'r' })).toBe('fast')
+    await using _worker = await startWorker(hf, [race])
+    expect(await race.run(undefined, { id: 'r' })).toBe('fast')
     expect(log).toEqual(['compensate slow', 'after fast'])
   })
 
   it('run a child saga and await its end', async () => {
     await using opened = await open()
-    const { store } = opened
-    const ship = saga('ship', async (s, parcel: { kg: number }) =>
+    const { hf } = opened
+    const ship = hf.saga('ship', async (s, parcel: { kg: number }) =>
       s.step('label', () => `label for ${parcel.kg}`),
     )
-    const fail = saga('fail', async () => {
+    const fail = hf.saga('fail', async () => {
       throw new Error('broken')
     })
-    const order = saga('order', async (s) => {
+    const order = hf.saga('order', async (s) => {
       const label = await s.child('ship', ship, { kg: 2 })
       const failed = await s.child('fail', fail, undefined).catch((e) => (e as Error).message)
       return [label, failed]
     })
-    await using _runner = await startRunner(store, [order, ship, fail])
-    expect(await order.run(store, undefined, { id: 'o' })).toEqual([
-      'label for 2',
-      'step "fail" failed: broken',
-    ])
+    await using _worker = await startWorker(hf, [order, ship, fail])
+    expect(await order.run(undefined, { id: 'o' })).toEqual(['label for 2', 'step "fail" failed: broken'])
   })
 
   it('see the same time, random numbers and ids on replay', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const seen: unknown[] = []
-    const derived = saga('derived', async (s) => {
+    const derived = hf.saga('derived', async (s) => {
       const first = [s.now(), s.random(), s.id()]
       await s.step('x', () => {})
       const all = [...first, s.now(), s.random(), s.id()]
@@ -388,9 +382,9 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       await s.receive('go')
       return all
     })
-    await using runner = await startRunner(store, [derived])
-    const handle = await derived.start(store, undefined)
-    await until(() => runner.stats().inMemory === 0)
+    await using _worker = await startWorker(hf, [derived])
+    const handle = await derived.start(hf, undefined)
+    await untilParked(handle)
     await handle.signal('go')
     expect(await handle.result()).toEqual(seen[0])
     expect(seen[1]).toEqual(seen[0])
@@ -398,8 +392,8 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
 
   it('become stuck and report the error if a compensation runs out of attempts', async () => {
     await using opened = await open()
-    const { store } = opened
-    const bad = saga('bad', async (s) => {
+    const { hf } = opened
+    const bad = hf.saga('bad', async (s) => {
       await s.step('a', () => {}, {
         compensate: () => {
           throw new Error('the bank is closed')
@@ -408,8 +402,8 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
       })
       throw new Error('back')
     })
-    await using _runner = await startRunner(store, [bad])
-    const handle = await bad.start(store, undefined, { id: 's' })
+    await using _worker = await startWorker(hf, [bad])
+    const handle = await bad.start(hf, undefined, { id: 's' })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'WORK_STUCK',
       message: expect.stringContaining('compensation of step "a" failed: the bank is closed'),

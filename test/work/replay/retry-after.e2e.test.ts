@@ -1,13 +1,10 @@
 /** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
+import { type OwnTransaction, type SagaContext, type SagaDefinition, sql } from 'holdfast'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { until } from '#support/wait'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { SagaContext } from '../../../src/work/definition/definition.ts'
-import type { WorkRunner } from '../../../src/work/runner/runner.ts'
 import { listen } from '../../participant/listen.ts'
-import { saga } from '../engine.ts'
-import { type OpenedStore, startRunner, stores } from '../stores.ts'
+import { type OpenedStore, startWorker, stores } from '../stores.ts'
 
 interface Call {
   readonly url: string
@@ -15,23 +12,21 @@ interface Call {
   readonly fails?: boolean
 }
 
-const call = saga('call', async (s: SagaContext, { url, maxDelayMs = 30_000, fails = false }: Call) => {
+async function callOnce(s: SagaContext, { url, maxDelayMs = 30_000, fails = false }: Call) {
   const retry = { maxAttempts: 2, initialDelayMs: 1, maxDelayMs }
   const result = await s.http('call', { url, compensate: true, retry, compensateRetry: retry })
   if (fails) throw new Error('no')
   return result
-})
+}
 
 let journal: OpenedStore
-let runner: WorkRunner
+let call: SagaDefinition<OwnTransaction, Call, unknown>
 beforeAll(async () => {
   journal = await (stores[0] as (typeof stores)[number]).open()
-  runner = await startRunner(journal.store, [call])
+  call = journal.hf.saga('call', callOnce)
+  await startWorker(journal.hf, [call])
 })
-afterAll(async () => {
-  await runner.stop()
-  await journal[Symbol.asyncDispose]()
-})
+afterAll(() => journal[Symbol.asyncDispose]())
 
 /** Starts a server that passes the first request of each phase to `busy`. All later requests succeed. */
 async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
@@ -62,7 +57,7 @@ describe.concurrent('Retry-After', () => {
       const date = new Date(nowMs).toUTCString()
       answer.writeHead(status, { 'retry-after': retryAfter(nowMs), date }).end()
     })
-    expect(await call.run(journal.store, { url: participant.url }, { id: what })).toBe(1)
+    expect(await call.run({ url: participant.url }, { id: what })).toBe(1)
     expect(participant.gapMs('do')).toBeGreaterThanOrEqual(990)
   })
 
@@ -70,7 +65,7 @@ describe.concurrent('Retry-After', () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': '1' }).end()
     })
-    const running = call.run(journal.store, { url: participant.url, fails: true }, { id: 'compensate' })
+    const running = call.run({ url: participant.url, fails: true }, { id: 'compensate' })
     await expect(running).rejects.toThrow('no')
     expect(participant.gapMs('compensate')).toBeGreaterThanOrEqual(990)
   })
@@ -79,7 +74,7 @@ describe.concurrent('Retry-After', () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': '1' }).end()
     })
-    expect(await call.run(journal.store, { url: participant.url, maxDelayMs: 20 })).toBe(1)
+    expect(await call.run({ url: participant.url, maxDelayMs: 20 })).toBe(1)
     expect(participant.gapMs('do')).toBeGreaterThanOrEqual(990)
   })
 
@@ -87,7 +82,7 @@ describe.concurrent('Retry-After', () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': 'Fri, 31 Dec 2100 23:59:59 GMT' }).end()
     })
-    await call.start(journal.store, { url: participant.url }, { id: 'far' })
+    await call.start(journal.hf, { url: participant.url }, { id: 'far' })
     const dueAtMs = await until(async () => {
       const [row] = await journal.store.read<{ due_at_ms: number }>(
         sql`select due_at_ms from ${journal.store.table('work')} where id = 'far' and held_epoch is null and epoch > 0`,
@@ -101,6 +96,6 @@ describe.concurrent('Retry-After', () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': 'whenever' }).end()
     })
-    expect(await call.run(journal.store, { url: participant.url })).toBe(1)
+    expect(await call.run({ url: participant.url })).toBe(1)
   })
 })

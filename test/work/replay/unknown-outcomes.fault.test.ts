@@ -3,13 +3,14 @@
 import { describe, expect, it } from 'vitest'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { saga } from '../engine.ts'
-import { sagaOperations } from '../operator/operations.ts'
-import { quick, startRunner, stores } from '../stores.ts'
+import { countWork, operate, purge } from '../operator/operate.ts'
+import { journalOf, quick, startWorker, storedSaga, stores, untilParked } from '../stores.ts'
 
 const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-applied' })
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })
 const never = () => new Promise<void>(() => {})
+/** A worker waits this long for an attempt that is still running in its process, such as `never`. */
+const IMPATIENT = { abandonTimeoutMs: 100 }
 /** Ends without a response when its runner stops, as the attempts of a crashed process do. */
 const untilCrash = (signal: AbortSignal) =>
   new Promise<void>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
@@ -23,63 +24,63 @@ function notifyThenRun(begun: { resolve(): void }, work: () => Promise<void>): P
 describe.each(stores)('unknown outcomes on $name', ({ open }) => {
   it('a step in flight during a crash is compensated, even if all later attempts had no effect', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: unknown[] = []
     let charge = untilCrash
     const begun = deferred<void>()
-    const pay = saga('pay', async (s) => {
+    const pay = hf.saga('pay', async (s) => {
       await s.step('charge', ({ signal }) => notifyThenRun(begun, () => charge(signal)), {
         retry: { maxAttempts: 3, initialDelayMs: 30, maxDelayMs: 30 },
         compensate: ({ result }) => void undone.push(result ?? 'unknown'),
       })
     })
-    const first = await startRunner(store, [pay])
-    const handle = await pay.start(store, undefined, { id: 'p' })
+    const first = await startWorker(hf, [pay])
+    const handle = await pay.start(hf, undefined, { id: 'p' })
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
     charge = async () => {
       throw refused()
     }
     // The saga is parked between attempts, so each attempt starts from the stored rows.
-    await using _second = await startRunner(store, [pay], { parkDelayMs: 0 })
+    await using _second = await startWorker(hf, [pay], { parkDelayMs: 0 })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(undone).toEqual(['unknown'])
   })
 
   it('a step in flight during a crash is compensated, even if changed code made the saga wait in between', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const undone: string[] = []
     const begun = deferred<void>()
     const code = (name: string) =>
-      saga('pay', async (s) => {
+      hf.saga('pay', async (s) => {
         await s.step(name, () => 1, { compensate: () => void undone.push('first') })
         await s.step('charge', () => notifyThenRun(begun, never), {
           compensate: () => void undone.push('charge'),
         })
       })
-    const first = await startRunner(store, [code('reserve')])
-    await code('reserve').start(store, undefined, { id: 'p' })
+    const first = await startWorker(hf, [code('reserve')])
+    await code('reserve').start(hf, undefined, { id: 'p' })
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
-    const second = await startRunner(store, [code('renamed')])
+    const second = await startWorker(hf, [code('renamed')])
     await until(async () => (await store.read("select 1 from holdfast_work where waits_for = 'code'")).length)
     await second.stop()
-    await code('reserve').get(store, 'p').cancel()
-    await using _third = await startRunner(store, [code('reserve')])
-    await expect(code('reserve').get(store, 'p').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
+    await code('reserve').get('p').cancel()
+    await using _third = await startWorker(hf, [code('reserve')], IMPATIENT)
+    await expect(code('reserve').get('p').result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['charge', 'first'])
   })
 
   it('forceCompensate compensates a step that was in flight when another branch became stuck', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: string[] = []
     let unship = (): void => {
       throw new Error('no answer')
     }
     const begun = deferred<void>()
-    const pay = saga('pay', async (s) => {
+    const pay = hf.saga('pay', async (s) => {
       await s.all('both', {
         charge: (b) =>
           b.step('charge', () => notifyThenRun(begun, never), {
@@ -96,35 +97,35 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
           ),
       })
     })
-    await using _runner = await startRunner(store, [pay])
-    const handle = await pay.start(store, undefined, { id: 'p' })
+    await using _worker = await startWorker(hf, [pay], IMPATIENT)
+    const handle = await pay.start(hf, undefined, { id: 'p' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     unship = () => void undone.push('ship')
-    await sagaOperations(store).forceCompensate('p')
+    await operate(hf, { action: 'work.compensate', filter: { ids: ['p'] }, acceptRisk: true })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['ship', 'charge'])
   })
 
   it('a saga whose pivot has an unknown outcome stays stuck, even if the pivot is refused when an operator retries it', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: string[] = []
     let answer = (): unknown => {
       throw new Error('no answer')
     }
-    const cook = saga('cook', async (s) => {
+    const cook = hf.saga('cook', async (s) => {
       await s.step('reserve', () => 1, { compensate: () => void undone.push('reserve') })
       await s.pivot('cook', () => answer(), { retry: { maxAttempts: 2, ...quick } })
     })
-    await using _runner = await startRunner(store, [cook])
-    const handle = await cook.start(store, undefined, { id: 'c' })
+    await using _worker = await startWorker(hf, [cook])
+    const handle = await cook.start(hf, undefined, { id: 'c' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     let tries = 0
     answer = () => {
       tries += 1
       throw notApplied()
     }
-    await sagaOperations(store).retry('c')
+    await operate(hf, { action: 'work.retry', filter: { ids: ['c'] } })
     await until(() => tries === 1)
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_STUCK' })
     expect(undone).toEqual([])
@@ -132,11 +133,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
 
   it('a step that never began is not compensated after a crash', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: string[] = []
     let one = untilCrash
     const begun = deferred<void>()
-    const pay = saga('pay', async (s) => {
+    const pay = hf.saga('pay', async (s) => {
       await s.step('one', ({ signal }) => notifyThenRun(begun, () => one(signal)), {
         compensate: () => void undone.push('one'),
       })
@@ -146,13 +147,13 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
         await s.step('two', () => 2, { compensate: () => void undone.push('two') })
       }
     })
-    const first = await startRunner(store, [pay])
-    const handle = await pay.start(store, undefined, { id: 'p' })
+    const first = await startWorker(hf, [pay])
+    const handle = await pay.start(hf, undefined, { id: 'p' })
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
     one = async () => {}
-    await using second = await startRunner(store, [pay], { parkDelayMs: 60_000 })
-    await until(() => second.stats().waiting === 1)
+    await using _second = await startWorker(hf, [pay], { parkDelayMs: 60_000 })
+    await until(async () => (await journalOf(hf, 'p')).includes('never begun'))
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual(['one'])
@@ -160,11 +161,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
 
   it('a cancellation during the pivot is rejected, and has no effect even if the pivot fails', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const begun = deferred<void>()
     const gate = deferred<void>()
     const ran: string[] = []
-    const cook = saga('cook', async (s) => {
+    const cook = hf.saga('cook', async (s) => {
       await s.step('reserve', () => 1, { compensate: () => void ran.push('undone') })
       try {
         await s.pivot('cook', async () => {
@@ -176,11 +177,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
         await s.step('another way', () => void ran.push('another way'))
       }
     })
-    await using runner = await startRunner(store, [cook])
-    const handle = await cook.start(store, undefined, { id: 'c' })
+    await using _worker = await startWorker(hf, [cook])
+    const handle = await cook.start(hf, undefined, { id: 'c' })
     await begun.promise
     expect(await handle.cancel()).toBe(false)
-    expect(runner.stats().inMemory).toBe(1)
+    expect(await handle.state()).toBe('running')
     gate.resolve()
     await handle.result()
     expect(ran).toEqual(['another way'])
@@ -190,42 +191,42 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
 describe.each(stores)('a child, on $name', ({ open }) => {
   it('is compensated with its result if it completes while its parent is compensating', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const undone: unknown[] = []
     const past = deferred<void>()
-    const child = saga('child', async (s) => {
+    const child = hf.saga('child', async (s) => {
       const forward = await s.pivot('cook', () => past.resolve())
       return forward.receive('go') as Promise<number>
     })
-    const parent = saga('parent', async (s) => {
+    const parent = hf.saga('parent', async (s) => {
       await s.child('c', child, undefined, { compensate: ({ result }) => void undone.push(result) })
     })
-    await using _runner = await startRunner(store, [parent, child])
-    const handle = await parent.start(store, undefined, { id: 'p' })
+    await using _worker = await startWorker(hf, [parent, child])
+    const handle = await parent.start(hf, undefined, { id: 'p' })
     await past.promise
     await handle.cancel()
     await until(async () => (await handle.state()) === 'compensating')
-    await child.get(store, 'p/c').signal('go', 7)
+    await child.get('p/c').signal('go', 7)
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(undone).toEqual([7])
   })
 
   it('makes its compensating parent stuck if it is stuck itself', async () => {
     await using opened = await open()
-    const { store } = opened
-    const child = saga('child', async (s) => {
+    const { hf } = opened
+    const child = hf.saga('child', async (s) => {
       const forward = await s.pivot('cook', () => 1)
       await forward.step('serve', () => {
         throw notApplied()
       })
     })
-    const parent = saga('parent', (s) => s.child('c', child, undefined))
-    await using _runner = await startRunner(store, [parent, child])
-    const handle = await parent.start(store, undefined, { id: 'p' })
+    const parent = hf.saga('parent', (s) => s.child('c', child, undefined))
+    await using _worker = await startWorker(hf, [parent, child])
+    const handle = await parent.start(hf, undefined, { id: 'p' })
     await until(
       async () =>
         (await child
-          .get(store, 'p/c')
+          .get('p/c')
           .state()
           .catch(() => '')) === 'stuck',
     )
@@ -235,41 +236,41 @@ describe.each(stores)('a child, on $name', ({ open }) => {
 
   it('is purged only together with its parent', async () => {
     await using opened = await open()
-    const { store } = opened
-    const child = saga('child', async (s) => s.step('a', () => 7))
-    const parent = saga('parent', (s) => s.child('c', child, undefined))
-    const begun = await startRunner(store, [parent])
-    const handle = await parent.start(store, undefined, { id: 'p' })
+    const { hf } = opened
+    const child = hf.saga('child', async (s) => s.step('a', () => 7))
+    const parent = hf.saga('parent', (s) => s.child('c', child, undefined))
+    const begun = await startWorker(hf, [parent])
+    const handle = await parent.start(hf, undefined, { id: 'p' })
     await until(
       async () =>
         (await child
-          .get(store, 'p/c')
+          .get('p/c')
           .state()
           .catch(() => '')) === 'queued',
     )
     await begun.stop()
-    const alone = await startRunner(store, [child])
-    await child.get(store, 'p/c').result()
+    const alone = await startWorker(hf, [child])
+    await child.get('p/c').result()
     await alone.stop()
-    expect(await sagaOperations(store).purge({})).toBe(0)
-    expect(await sagaOperations(store).purge({ ids: ['p/c'] })).toBe(0)
-    await using _runner = await startRunner(store, [parent, child])
+    expect(await purge(hf, { all: true })).toBe(0)
+    expect(await purge(hf, { ids: ['p/c'] })).toBe(0)
+    await using _worker = await startWorker(hf, [parent, child])
     expect(await handle.result()).toBe(7)
     // A purge skips sagas that ended in the current millisecond, so repeat it.
-    await until(async () => (await sagaOperations(store).purge({})) === 1)
-    expect(await sagaOperations(store).count()).toBe(0)
+    await until(async () => (await purge(hf, { all: true })) === 1)
+    expect(await countWork(hf)).toBe(0)
   })
 })
 
 describe.each(stores)('branches, on $name', ({ open }) => {
   it('a replay throws the same error if two branches failed at the same time', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const gate = deferred<never>()
     gate.promise.catch(() => {})
     const once = { retry: { maxAttempts: 1 } }
     const ready = deferred<void>()
-    const both = saga('both', async (s) => {
+    const both = hf.saga('both', async (s) => {
       let first = ''
       try {
         await s.all('both', {
@@ -286,43 +287,43 @@ describe.each(stores)('branches, on $name', ({ open }) => {
       await s.receive('go')
       return said
     })
-    await using runner = await startRunner(store, [both])
-    const handle = await both.start(store, undefined, { id: 'b' })
+    await using _worker = await startWorker(hf, [both])
+    const handle = await both.start(hf, undefined, { id: 'b' })
     await ready.promise
     await new Promise((resolve) => setImmediate(resolve))
     gate.reject(Object.assign(new Error('the connection is gone'), { final: true }))
-    await until(async () => (await sagaOperations(store).get('b')).entries.some(({ step }) => step === 'say'))
-    await until(() => runner.stats().inMemory === 0)
+    await until(async () => (await storedSaga(hf, 'b')).entries.some(({ step }) => step === 'say'))
+    await untilParked(handle)
     await handle.signal('go')
     expect(await handle.result()).toBe('both/long/two')
-    const { entries } = await sagaOperations(store).get('b')
+    const { entries } = await storedSaga(hf, 'b')
     expect(entries.filter((entry) => entry.outcome === 'failed')).toHaveLength(2)
   })
 
   it('the time that a saga reads after s.race is the same on replay', async () => {
     await using opened = await open()
-    const { store } = opened
-    const racing = saga('racing', async (s) => {
+    const { hf } = opened
+    const racing = hf.saga('racing', async (s) => {
       await s.race('first', { a: (b) => b.sleep('a', 5) })
       await s.step('at', s.now(), () => 1)
       await s.sleep('a moment', 50) // parks the saga and forces a replay
     })
-    await using _runner = await startRunner(store, [racing])
-    await racing.run(store, undefined)
+    await using _worker = await startWorker(hf, [racing])
+    await racing.run(undefined)
   })
 
   it('s.race without branches is rejected', async () => {
     await using opened = await open()
-    const { store } = opened
-    const racing = saga('racing', (s) => s.race('none', {}))
-    await using _runner = await startRunner(store, [racing])
-    await expect(racing.run(store, undefined)).rejects.toThrow('race "none"')
+    const { hf } = opened
+    const racing = hf.saga('racing', (s) => s.race('none', {}))
+    await using _worker = await startWorker(hf, [racing])
+    await expect(racing.run(undefined)).rejects.toThrow('race "none"')
   })
 
   it('the saga becomes stuck if isFinal throws during compensation', async () => {
     await using opened = await open()
-    const { store } = opened
-    const bad = saga('bad', async (s) => {
+    const { hf } = opened
+    const bad = hf.saga('bad', async (s) => {
       await s.step('a', () => 1, {
         compensate: () => {
           throw new Error('no')
@@ -335,7 +336,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
       })
       throw new Error('back')
     })
-    await using _runner = await startRunner(store, [bad])
-    await expect(bad.run(store, undefined)).rejects.toThrow('a slip in isFinal')
+    await using _worker = await startWorker(hf, [bad])
+    await expect(bad.run(undefined)).rejects.toThrow('a slip in isFinal')
   })
 })

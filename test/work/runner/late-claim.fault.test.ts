@@ -1,13 +1,13 @@
 /** Sagas continue when the leases of their runner expire at a bad moment. */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { type SagaContext, sql } from 'holdfast'
+import { failpoints } from 'holdfast/internal/testing'
 import { afterEach, expect, it } from 'vitest'
 import { openStoreAt } from '#support/store-at'
 import { until } from '#support/wait'
-import { failpoints } from '../../../src/api/testing/index.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { saga, sagaRunner } from '../engine.ts'
-import { startRunner, stores } from '../stores.ts'
+import { journalOf, startWorker, stores } from '../stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {
   const [row] = await store.read<{ epoch: unknown }>(
@@ -22,16 +22,16 @@ it.each(stores)(
   'a saga whose lease expires during the claim runs under the next lease, on $name',
   async ({ open }) => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const epochs: bigint[] = []
-    const job = saga('job', (s) =>
+    const job = hf.saga('job', (s) =>
       s.step('long', async ({ epoch }) => {
         epochs.push(epoch)
         await new Promise((resolve) => setTimeout(resolve, 300)) // long enough for another poll
         return 'done'
       }),
     )
-    const handle = await job.start(store, undefined)
+    const handle = await job.start(hf, undefined)
     let hasPaused = false
     const ttlMs = 600
     failpoints.arm('work.claimed', async () => {
@@ -40,7 +40,7 @@ it.each(stores)(
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
       await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
     })
-    await using _runner = sagaRunner(store, { sagas: [job], pollIntervalMs: 20, parkDelayMs: 0, ttlMs })
+    await using _worker = await startWorker(hf, [job], { ttlMs })
     expect(await handle.result()).toBe('done')
     expect(hasPaused).toBe(true)
     expect(epochs).not.toContain(1n)
@@ -50,7 +50,7 @@ it.each(stores)(
 
 it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $name', async ({ open }) => {
   await using opened = await open()
-  const { store, at } = opened
+  const { hf, store, at } = opened
   await using beside = openStoreAt(at)
   const isHeld = async () => {
     const [row] = await beside.store.read<{ held_epoch: unknown }>(
@@ -58,8 +58,8 @@ it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $
     )
     return (row?.held_epoch ?? null) !== null
   }
-  const job = saga('job', async (s) => s.step('step', () => 'done'))
-  await using _runner = await startRunner(store, [job], { pollIntervalMs: 50 })
+  const code = async (s: SagaContext) => s.step('step', () => 'done')
+  await using _worker = await startWorker(hf, [hf.saga('job', code)], { pollIntervalMs: 50 })
   // Fail only the runner's commits, not the commits of the test itself.
   const ofThisTest = new AsyncLocalStorage<true>()
   let lost = false
@@ -69,7 +69,7 @@ it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $
     throw new Error('connection lost')
   })
   const result = ofThisTest.run(true, async () => {
-    const handle = await job.start(beside.store, undefined, { id: 'one' })
+    const handle = await beside.hf.saga('job', code).start(beside.hf, undefined, { id: 'one' })
     return await handle.result()
   })
   expect(await result).toBe('done')
@@ -80,12 +80,14 @@ it.each(stores)(
   'a waiting saga that loses its lease does not leak runner capacity, on $name',
   async ({ open }) => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const ttlMs = 600
-    const job = saga('job', async (s) => s.receive('go') as Promise<string>)
-    await using runner = await startRunner(store, [job], { ttlMs, concurrency: 1, parkDelayMs: 60_000 })
-    const handle = await job.start(store, undefined)
-    await until(() => runner.stats().waiting === 1, { what: 'the saga to wait' })
+    const job = hf.saga('job', async (s) => s.receive('go') as Promise<string>)
+    await using _worker = await startWorker(hf, [job], { ttlMs, concurrency: 1, parkDelayMs: 60_000 })
+    const handle = await job.start(hf, undefined)
+    await until(async () => (await journalOf(hf, handle.id)).includes('go begun'), {
+      what: 'the saga to wait',
+    })
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
     await until(async () => (await lowestEpoch(store)) >= 2, { intervalMs: 2, what: 'the next lease' })
     await handle.signal('go', 'gone')

@@ -1,6 +1,6 @@
 /** Runs random saga programs through PgBouncer in transaction pooling mode. */
 
-import { holdfast } from 'holdfast'
+import { holdfast, sql } from 'holdfast'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { pgbouncerServer } from '#support/pgbouncer'
@@ -8,10 +8,8 @@ import { SEED } from '#support/random/cases'
 import { describeWith } from '#support/servers'
 import { storeOf } from '#support/store-at'
 import { until } from '#support/wait'
-import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { auditProgram } from '../audit.ts'
-import { sagaOperations } from '../operator/operations.ts'
 import {
   createProgramTables,
   idOf,
@@ -21,7 +19,7 @@ import {
   toChild,
   toSaga,
 } from '../program.ts'
-import { effectsOf } from '../stores.ts'
+import { effectsOf, storedSaga } from '../stores.ts'
 import { recordTrace } from '../trace.ts'
 
 const PROGRAMS = 60
@@ -55,11 +53,8 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
     const problems: string[] = []
     for (const program of programs) {
       const id = idOf(program)
-      const { state, entries } = await sagaOperations(storeOf(first.hf)).get(id)
-      const effects = [
-        ...(await effectsOf(storeOf(first.hf), id)),
-        ...(await effectsOf(storeOf(second.hf), id)),
-      ]
+      const { state, entries } = await storedSaga(first.hf, id)
+      const effects = [...(await effectsOf(first.hf, id)), ...(await effectsOf(second.hf, id))]
       for (const problem of auditProgram(program, { state, entries, effects }))
         problems.push(`seed ${program.seed}: ${problem}`)
     }

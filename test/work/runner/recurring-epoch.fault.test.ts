@@ -3,19 +3,21 @@
  * and gets the same epoch.
  */
 
-import { describe, expect, it } from 'vitest'
+import { sql } from 'holdfast'
+import { describe, expect, it, vi } from 'vitest'
+import { openStoreAt } from '#support/store-at'
 import { until } from '#support/wait'
+import { WORK } from '../../../src/api/internals.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { claimScheduled } from '../../../src/work/claim/claim.ts'
 import { markRead, readEvents } from '../../../src/work/claim/events.ts'
 import { release } from '../../../src/work/claim/release.ts'
 import { SlotShares } from '../../../src/work/claim/slot-shares.ts'
-import { saga } from '../engine.ts'
+import type { ResolvedDefinition } from '../../../src/work/definition/definition.ts'
 import { note } from '../program.ts'
-import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
+import { effectsOf, gate, type Hf, journalOf, keepStateAt, startWorker, stores } from '../stores.ts'
 
 /** The former runner does not renew its leases during the test, so it does not notice the loss. */
 const UNAWARE = { ttlMs: 600_000, pollIntervalMs: 60_000 }
@@ -32,10 +34,10 @@ describe.each(stores)('a new runner gets the same epoch as the former runner, on
   // row.
   it.each(['step', 'transaction'])('rejects the %s of the former runner', async (kind) => {
     await using opened = await open()
-    const { store, at } = opened
+    const { hf, store, at } = opened
     const [early, late] = [gate(), gate()]
-    const orderOf = (who: string, pass: () => Promise<void>) =>
-      saga('order', async (s) => {
+    const orderOf = (on: Hf, who: string, pass: () => Promise<void>) =>
+      on.saga('order', async (s) => {
         // Stop on abort. Both runners share this process, so the new runner would otherwise wait for the
         // former runner's attempt.
         async function work({ signal }: { signal: AbortSignal }): Promise<string> {
@@ -48,43 +50,50 @@ describe.each(stores)('a new runner gets the same epoch as the former runner, on
         await s.transaction('work', (tx) => note(tx, s.sagaId, who))
         return who
       })
-    const order = orderOf('former', early.pass)
-    const handle = await order.start(store, undefined, { id: 'a' })
+    const order = orderOf(hf, 'former', early.pass)
+    const handle = await order.start(hf, undefined, { id: 'a' })
     const goBack = await keepStateAt(at)
     await until(() => store.read('select 1'))
     // If the former runner notices the loss after all, it must not get a new lease before the next one has the saga.
     let mayBegin = Promise.resolve()
-    const transaction: Store['transaction'] = (...given) => mayBegin.then(() => store.transaction(...given))
-    await using former = await startRunner({ ...store, transaction }, [order], UNAWARE)
+    const { transaction } = store
+    vi.spyOn(store, 'transaction').mockImplementation((...given) =>
+      mayBegin.then(() => transaction(...given)),
+    )
+    using warn = vi.spyOn(console, 'warn')
+    await using _former = await startWorker(hf, [order], UNAWARE)
     await early.reached
     mayBegin = late.reached
     const { epoch } = await leaseOf(store, 'a')
     await goBack()
-    // A copy of the store has its own lease loop, like another process.
-    await using _next = await startRunner({ ...store }, [orderOf('next', late.pass)])
+    // A second instance has its own lease loop, like another process.
+    await using next = openStoreAt(at)
+    await startWorker(next.hf, [orderOf(next.hf, 'next', late.pass)])
     await late.reached
-    const before = await journalOf(store, 'a')
+    const before = await journalOf(hf, 'a')
     early.open()
-    await until(() => former.stats().inMemory === 0)
-    const after = await journalOf(store, 'a')
+    await until(() => warn.mock.calls.some(([line]) => String(line).includes('dropped a saga from memory')))
+    const after = await journalOf(hf, 'a')
     late.open()
     expect((await leaseOf(store, 'a')).epoch).toBe(epoch)
     expect(after).toEqual(before)
     expect(await handle.result()).toBe('next')
-    expect(await effectsOf(store, 'a')).toEqual(kind === 'step' ? [] : ['next'])
+    expect(await effectsOf(hf, 'a')).toEqual(kind === 'step' ? [] : ['next'])
   })
 
   it('lets only the owner claim a saga, mark its events as read and release it', async () => {
     await using opened = await open()
-    const { store } = opened
-    const order = saga('order', async () => {})
-    await (await startRunner(store, [order])).stop()
-    const handle = await order.start(store, undefined, { id: 'a' })
-    const [row] = await store.read<HeldLease>(sql`select owner, epoch from holdfast_lease`)
+    const { hf, store } = opened
+    const order = hf.saga('order', async () => {})
+    await (await startWorker(hf, [order])).stop()
+    const handle = await order.start(hf, undefined, { id: 'a' })
+    const [row] = await store.read<HeldLease>(
+      sql`select owner, epoch from holdfast_lease where scope = 'work-runners/members'`,
+    )
     const lease = { owner: row?.owner ?? '', leaseEpoch: BigInt(row?.epoch ?? 0) }
     const former = { ...lease, owner: 'former' }
     const options = {
-      known: new Map([['order', order]]),
+      known: new Map([['order', order[WORK].definition as ResolvedDefinition]]),
       shares: new SlotShares(1, new Map()),
       due: [{ name: 'order', count: 1, sinceMs: 0, crashes: 0 }],
       walks: new Map(),

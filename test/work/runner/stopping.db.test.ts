@@ -1,14 +1,12 @@
 /** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
 
+import { type ForwardContext, type SagaContext, sql } from 'holdfast'
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
 import { inThisRun } from '#support/stores'
 import { LONG_TEST_MS } from '#support/time/limits'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { ForwardContext, SagaContext } from '../../../src/work/definition/definition.ts'
-import { saga } from '../engine.ts'
-import { quick, startRunner, stores } from '../stores.ts'
+import { quick, startWorker, stores } from '../stores.ts'
 
 /** Resolves with the abort reason when the signal aborts. */
 const aborted = (signal: AbortSignal) =>
@@ -17,18 +15,18 @@ const aborted = (signal: AbortSignal) =>
 describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
   it('leaves no timer that keeps the process alive after a stuck saga was unloaded from memory', async () => {
     await using opened = await open()
-    const { store } = opened
-    const job = saga('job', async (s) => {
+    const { hf } = opened
+    const job = hf.saga('job', async (s) => {
       const forward = await s.pivot('pay', () => {})
       await forward.step('ship', () => Promise.reject(new Error('closed')), { retry: { maxAttempts: 1 } })
     })
     const abandonTimeoutMs = 12_345
     using started = vi.spyOn(globalThis, 'setTimeout')
     using cleared = vi.spyOn(globalThis, 'clearTimeout')
-    const runner = await startRunner(store, [job], { abandonTimeoutMs })
-    const handle = await job.start(store, undefined)
+    const worker = await startWorker(hf, [job], { abandonTimeoutMs })
+    const handle = await job.start(hf, undefined)
     await until(async () => (await handle.state()) === 'stuck')
-    await runner.stop()
+    await worker.stop()
     const pending = started.mock.calls.filter(
       ([, ms = 0], i) =>
         [abandonTimeoutMs, 2 * abandonTimeoutMs].includes(ms) &&
@@ -39,9 +37,9 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
 
   it('cancellation aborts the running step, then compensates it and all earlier steps', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: unknown[] = []
-    const job = saga('job', async (s) => {
+    const job = hf.saga('job', async (s) => {
       await s.step('first', () => 1, {
         compensate: ({ result }) => void log.push(['compensate first', result]),
       })
@@ -57,8 +55,8 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       )
       log.push('never')
     })
-    await using _runner = await startRunner(store, [job])
-    const handle = await job.start(store, undefined)
+    await using _worker = await startWorker(hf, [job])
+    const handle = await job.start(hf, undefined)
     await until(() => log.length === 1)
     expect(await handle.cancel()).toBe(true)
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
@@ -73,22 +71,24 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
 
   it('a saga that is cancelled before it begins runs no step and no compensation', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let ran = 0
-    const job = saga('job', async (s) => s.step('step', () => (ran += 1), { compensate: () => (ran += 1) }))
-    const handle = await job.start(store, undefined)
+    const job = hf.saga('job', async (s) =>
+      s.step('step', () => (ran += 1), { compensate: () => (ran += 1) }),
+    )
+    const handle = await job.start(hf, undefined)
     await handle.cancel()
-    await using _runner = await startRunner(store, [job])
+    await using _worker = await startWorker(hf, [job])
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
     expect(ran).toBe(0)
   })
 
   it('a step that ignores its abort signal is compensated after abandonTimeoutMs', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let begun = false
     const undone: unknown[] = []
-    const job = saga('job', async (s) => {
+    const job = hf.saga('job', async (s) => {
       await s.step(
         'deaf',
         () => {
@@ -98,8 +98,8 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
         { compensate: ({ result }) => void undone.push(result) },
       )
     })
-    await using _runner = await startRunner(store, [job], { abandonTimeoutMs: 30 })
-    const handle = await job.start(store, undefined)
+    await using _worker = await startWorker(hf, [job], { abandonTimeoutMs: 30 })
+    const handle = await job.start(hf, undefined)
     await until(() => begun)
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_CANCELLED' })
@@ -108,9 +108,9 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
 
   it('an error is not retried if it has `final: true` or matches isFinal', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const tries = { own: 0, policy: 0 }
-    const job = saga('job', async (s, which: 'own' | 'policy') => {
+    const job = hf.saga('job', async (s, which: 'own' | 'policy') => {
       await s.step(
         'step',
         () => {
@@ -120,17 +120,17 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
         { retry: { ...quick, isFinal: (error) => (error as { status?: number }).status === 422 } },
       )
     })
-    await using _runner = await startRunner(store, [job])
-    await expect(job.run(store, 'own')).rejects.toThrow('no')
-    await expect(job.run(store, 'policy')).rejects.toThrow('no')
+    await using _worker = await startWorker(hf, [job])
+    await expect(job.run('own')).rejects.toThrow('no')
+    await expect(job.run('policy')).rejects.toThrow('no')
     expect(tries).toEqual({ own: 1, policy: 1 })
   })
 
   it('after the pivot, cancellations, timeouts and errors cause no compensation', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf, store } = opened
     const log: string[] = []
-    const job = saga('job', async (s, how: 'cancel' | 'time' | 'error') => {
+    const job = hf.saga('job', async (s, how: 'cancel' | 'time' | 'error') => {
       await s.step('before', () => {}, { compensate: () => void log.push('compensate before') })
       const f = await s.pivot('point', () => {})
       const old = await s
@@ -142,9 +142,9 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       await f.receive('go')
       return old
     })
-    await using _runner = await startRunner(store, [job])
-    const cancelled = await job.start(store, 'cancel')
-    const late = await job.start(store, 'time', { totalTimeoutMs: LONG_TEST_MS })
+    await using _worker = await startWorker(hf, [job])
+    const cancelled = await job.start(hf, 'cancel')
+    const late = await job.start(hf, 'time', { totalTimeoutMs: LONG_TEST_MS })
     for (const handle of [cancelled, late]) await until(async () => (await handle.state()) === 'waiting')
     await cancelled.cancel()
     // On a busy machine, a short timeout would expire before the pivot.
@@ -155,7 +155,7 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       await handle.signal('go')
       expect(await handle.result()).toBe('PIVOT_PASSED')
     }
-    await expect(job.run(store, 'error')).rejects.toMatchObject({
+    await expect(job.run('error')).rejects.toMatchObject({
       code: 'WORK_STUCK',
       message: expect.stringContaining('too late'),
     })
@@ -164,9 +164,9 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
 
   it('the losing branch of s.race is aborted and compensated, and does not continue', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const log: unknown[] = []
-    const job = saga('job', async (s) => {
+    const job = hf.saga('job', async (s) => {
       const won = await s.race('offer', {
         slow: async (b) => {
           await b.step('asked', () => 'yes', {
@@ -193,8 +193,8 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
       log.push(won)
       return won
     })
-    await using _runner = await startRunner(store, [job])
-    expect(await job.run(store, undefined)).toBe('fast')
+    await using _worker = await startWorker(hf, [job])
+    expect(await job.run(undefined)).toBe('fast')
     expect(log).toEqual([
       'running',
       'BranchClosedError',
@@ -206,10 +206,10 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
 
   it('a runner never exceeds its concurrency', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     let running = 0
     let most = 0
-    const job = saga('job', async (s) => {
+    const job = hf.saga('job', async (s) => {
       await s.step('work', async () => {
         running += 1
         most = Math.max(most, running)
@@ -217,28 +217,28 @@ describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
         running -= 1
       })
     })
-    await using _runner = await startRunner(store, [job], { concurrency: 3 })
-    const handles = await Promise.all(Array.from({ length: 30 }, () => job.start(store, undefined)))
+    await using _worker = await startWorker(hf, [job], { concurrency: 3 })
+    const handles = await Promise.all(Array.from({ length: 30 }, () => job.start(hf, undefined)))
     await Promise.all(handles.map((handle) => handle.result()))
     expect(most).toBe(3)
   })
 
   it('a stopping runner finishes the current step and begins no further step', async () => {
     await using opened = await open()
-    const { store } = opened
+    const { hf } = opened
     const begun: string[] = []
     const gate = deferred<void>()
-    const job = saga('job', async (s) => {
+    const job = hf.saga('job', async (s) => {
       for (const step of ['first', 'second', 'third'])
         await s.step(step, () => {
           begun.push(step)
           return gate.promise
         })
     })
-    const runner = await startRunner(store, [job])
-    await job.start(store, undefined)
+    const worker = await startWorker(hf, [job])
+    await job.start(hf, undefined)
     await until(() => begun.length === 1)
-    const stopped = runner.stop()
+    const stopped = worker.stop()
     gate.resolve()
     await stopped
     expect(begun).toEqual(['first'])

@@ -2,6 +2,7 @@
  * Tests `s.http` against real servers of each framework, over a network that loses responses.
  */
 
+import { type HttpStepOptions, type SagaContext, sql } from 'holdfast'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { type FreshPool, freshPool } from '#support/postgres'
@@ -9,9 +10,7 @@ import { storeOnPool } from '#support/store-at'
 import { until } from '#support/wait'
 import { readStepHeaders, STEP_HEADERS } from '../../../src/participant/http/wire.ts'
 import { idempotencyKey } from '../../../src/participant/step.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { HttpStepOptions, SagaContext } from '../../../src/work/definition/definition.ts'
 import {
   accountStep,
   frameworks,
@@ -20,8 +19,7 @@ import {
   serveAccounts,
 } from '../../participant/account-step.ts'
 import type { Service } from '../../participant/listen.ts'
-import { saga } from '../engine.ts'
-import { type OpenedStore, quick, startRunner, stores } from '../stores.ts'
+import { type OpenedStore, quick, startWorker, stores } from '../stores.ts'
 
 let journal: OpenedStore
 let database: FreshPool
@@ -42,7 +40,7 @@ const balance = z.object({ balance: z.number() })
 
 /** Charges two accounts. If the second charge fails, the first is compensated. */
 const pay = (name: string, url: string, second: Partial<HttpStepOptions<unknown>> = {}) =>
-  saga(name, async (s: SagaContext, account: string) => {
+  journal.hf.saga(name, async (s: SagaContext, account: string) => {
     const first = await s.http('first', {
       url,
       input: { account: `${account} 1`, amount: 5 },
@@ -107,13 +105,13 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
   const id = (what: string) => `${framework} ${what}`
 
   it('sends the idempotency key, the epoch and custom headers', async () => {
-    const { store } = journal
+    const { hf, store } = journal
     const { sent, send } = network()
     const job = pay('headers', url, { fetch: send, headers: { authorization: 'Bearer x' } })
-    await using _runner = await startRunner(store, [job])
-    expect(await job.run(store, id('headers'), { id: id('headers') })).toBe(5)
+    await using _worker = await startWorker(hf, [job])
+    expect(await job.run(id('headers'), { id: id('headers') })).toBe(5)
     const [lease] = await store.query<{ epoch: unknown }>(
-      sql`select max(epoch) as epoch from ${store.table('lease')}`,
+      sql`select max(epoch) as epoch from ${store.table('lease')} where scope = 'work-runners/members'`,
     )
     expect(sent).toEqual([
       {
@@ -127,12 +125,12 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
   })
 
   it('fails and is compensated if the response does not match the schema', async () => {
-    const { store } = journal
+    const { hf } = journal
     const { sent, send } = network()
     const schema = z.object({ balance: z.number(), receipt: z.string() })
     const job = pay('lacks', url, { fetch: send, schema })
-    await using _runner = await startRunner(store, [job])
-    const handle = await job.start(store, id('lacks'), { id: id('lacks') })
+    await using _worker = await startWorker(hf, [job])
+    const handle = await job.start(hf, id('lacks'), { id: id('lacks') })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'WORK_FAILED',
       message: expect.stringMatching(/step "second" failed.*receipt/s),
@@ -144,11 +142,11 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
   })
 
   it('fails without a retry or a compensation if the participant rejects the input', async () => {
-    const { store } = journal
+    const { hf } = journal
     const { sent, send } = network()
     const job = pay('invalid', url, { fetch: send, input: { account: '' } })
-    await using _runner = await startRunner(store, [job])
-    await expect(job.run(store, id('invalid'), { id: id('invalid') })).rejects.toThrow('does not match')
+    await using _worker = await startWorker(hf, [job])
+    await expect(job.run(id('invalid'), { id: id('invalid') })).rejects.toThrow('does not match')
     expect(sent.length).toBe(1)
     expect(await amounts(id('invalid'))).toEqual([0, 0])
   })
@@ -156,7 +154,7 @@ describe.each(frameworks)('an HTTP step with a participant on %s', (framework) =
 
 describe('an HTTP step that gets no response', () => {
   it('is retried with the same key after a timeout, and the late attempt takes effect once', async () => {
-    const { store } = journal
+    const { hf } = journal
     let release = (): void => {}
     const late = new Promise<void>((resolve) => {
       release = resolve
@@ -179,8 +177,8 @@ describe('an HTTP step that gets no response', () => {
       timeoutMs: 300,
       retry: { maxAttempts: 1_000, initialDelayMs: 1, maxDelayMs: 20 },
     })
-    await using _runner = await startRunner(store, [job])
-    const handle = await job.start(store, 'slow', { id: 'slow' })
+    await using _worker = await startWorker(hf, [job])
+    const handle = await job.start(hf, 'slow', { id: 'slow' })
     await until(() => sent.length > 1, { what: 'the step to be called again' })
     release()
     expect(await handle.result()).toBe(5)
@@ -190,7 +188,7 @@ describe('an HTTP step that gets no response', () => {
   })
 
   it('is compensated, and the compensation is retried until the participant responds', async () => {
-    const { store } = journal
+    const { hf } = journal
     await using service = await serveAccounts('fastify', accounts)
     const url = `${service.url}/step`
     // The participant handles both attempts and the first compensation, but these three responses are lost.
@@ -200,8 +198,8 @@ describe('an HTTP step that gets no response', () => {
       retry: { maxAttempts: 2, ...quick },
       compensateRetry: { maxAttempts: 5, ...quick },
     })
-    await using _runner = await startRunner(store, [job])
-    await expect(job.run(store, 'gone', { id: 'gone' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
+    await using _worker = await startWorker(hf, [job])
+    await expect(job.run('gone', { id: 'gone' })).rejects.toMatchObject({ code: 'WORK_FAILED' })
     expect(sent.map((one) => one.key)).toEqual([
       'gone/second',
       'gone/second',
@@ -212,7 +210,7 @@ describe('an HTTP step that gets no response', () => {
   })
 
   it('makes the saga stuck if its compensation gets no response either', async () => {
-    const { store } = journal
+    const { hf } = journal
     await using service = await serveAccounts('hono', accounts)
     const { send } = network({ answers: 100 })
     const job = pay('down', `${service.url}/step`, {
@@ -220,8 +218,8 @@ describe('an HTTP step that gets no response', () => {
       retry: { maxAttempts: 1 },
       compensateRetry: { maxAttempts: 2, ...quick },
     })
-    await using _runner = await startRunner(store, [job])
-    await expect(job.run(store, 'down', { id: 'down' })).rejects.toMatchObject({
+    await using _worker = await startWorker(hf, [job])
+    await expect(job.run('down', { id: 'down' })).rejects.toMatchObject({
       code: 'WORK_STUCK',
       message: expect.stringMatching(/compensation of step "second" failed: TypeError: terminated/),
     })

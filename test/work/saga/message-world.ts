@@ -1,129 +1,92 @@
-/**
- * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
- */
+/** An order service whose sagas send messages to a kitchen. Each service has its own database. */
 
-import { createOutbox, startConsumer, type TestOutbox } from '#support/message-engines'
-import { isHoldfastError } from '../../../src/core/errors/errors.ts'
-import type { Broker } from '../../../src/messaging/broker/broker.ts'
-import { createParticipant } from '../../../src/participant/participant.ts'
-import type { StepPhase } from '../../../src/participant/step.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { Store } from '../../../src/store/store.ts'
-import type { MessageOptions } from '../../../src/work/definition/definition.ts'
+import { randomBytes } from 'node:crypto'
 import {
-  deliverReply,
-  MESSAGE_HEADERS,
-  replyAddressOf,
-  replyMessage,
-} from '../../../src/work/saga/message-step.ts'
-import { type Saga, saga } from '../engine.ts'
-import { commands, replies } from '../parts.ts'
+  type Broker,
+  databaseBroker,
+  defineSagaReplies,
+  type OwnTransaction,
+  replyToSaga,
+  sagaHandler,
+  sql,
+} from 'holdfast'
+import { createMetrics } from 'holdfast/prometheus'
+import * as v from 'valibot'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import type { StoreKind } from '#support/stores'
+import { type OpenBroker, openBroker } from '../../messaging/broker/open-broker.ts'
+import { EFFECTS, startWorker } from '../stores.ts'
 
-export interface Topics {
-  readonly orders: string
-  readonly replies: string
-}
-
-export interface Order {
+interface Order {
   readonly dish: string
   /** How long the saga waits for the kitchen. */
   readonly patienceMs?: number
 }
 
-/** Sends the order to the kitchen and returns the number in the kitchen's reply. */
-export function orderSaga(outbox: TestOutbox, topics: Topics): Saga<Order, number> {
-  return saga('order', async (s, { dish, patienceMs }) => {
-    const reply: MessageOptions<{ number: number }, never>['reply'] & object = {
-      on: replies(topics.replies),
-      schema: { '~standard': { version: 1, vendor: 'test', validate: hasNumber } },
-      ...(patienceMs !== undefined && { timeoutMs: patienceMs }),
-    }
-    const { number } = await s.message(
-      'cook',
-      commands(outbox, topics.orders, s.sagaId),
-      'cook',
-      { dish },
-      {
-        reply,
-        compensate: { type: 'stop', data: { dish } },
-      },
-    )
-    return number
-  })
-}
-
-function hasNumber(value: unknown) {
-  const { number } = (value ?? {}) as { number?: unknown }
-  return typeof number === 'number'
-    ? { value: { number } }
-    : { issues: [{ message: 'a number is missing', path: ['number'] }] }
-}
-
-/** Delivers replies to their sagas, and collects the results of `deliverReply` in `delivered`. */
-export function receiveReplies(store: Store, broker: Broker, topics: Topics, group = 'orders') {
-  const delivered: boolean[] = []
-  const consumer = startConsumer(store, {
-    broker,
-    topic: topics.replies,
-    group,
-    handler: async (tx, message) => void delivered.push(await deliverReply(tx, message)),
-  })
-  return Object.assign(consumer, { delivered })
-}
-
-export interface KitchenOptions {
+interface KitchenOptions {
   /** The number of copies of each reply. Each copy has its own message id. */
   readonly replies?: number
   /** Returns the payload of the reply. */
   readonly answer?: (dish: string) => unknown
 }
 
-/**
- * Starts the kitchen. It handles orders and compensations through a barrier, and replies in the same
- * transaction.
- */
-export function kitchen(
-  store: Store,
-  broker: Broker,
-  topics: Topics,
-  { replies = 1, answer = (dish) => ({ number: dish.length }) }: KitchenOptions = {},
-) {
-  const outbox = createOutbox(store)
-  const participant = createParticipant(store, 'kitchen')
-  const relay = outbox.relay({ broker })
-  const consumer = startConsumer(store, {
-    broker,
-    topic: topics.orders,
-    group: 'kitchen',
-    handler: async (tx, message) => {
-      const { headers } = message
-      const { dish } = message.payload as { dish: string }
-      const call = {
-        saga: headers[MESSAGE_HEADERS.saga] as string,
-        step: headers[MESSAGE_HEADERS.step] as string,
-        phase: headers[MESSAGE_HEADERS.phase] as StepPhase,
-        epoch: BigInt(headers[MESSAGE_HEADERS.epoch] as string),
-      }
-      try {
-        await participant.run(tx, call, async () => {
-          await tx.execute(
-            sql`insert into effects (saga, what) values (${call.saga.replace(/~\w+$/, '')}, ${`${call.phase} ${dish}`})`,
-          )
-        })
-      } catch (error) {
-        if (isHoldfastError(error, 'STEP_COMPENSATED')) return // the order arrived after its compensation
-        throw error
-      }
-      if (call.phase !== 'do') return
-      for (let i = 0; i < replies; i++)
-        await outbox.publish(tx, replyMessage(replyAddressOf(headers) as string, answer(dish)))
-    },
+const Dish = v.object({ dish: v.string() })
+const DISHES = { events: { cook: Dish, stop: Dish }, key: ({ dish }: { dish: string }) => dish }
+const Cooked = v.object({ number: v.number() })
+
+/** Starts the order service. Without `brokerUrl`, both services use the queue in that service's database. */
+export async function openServices(kind: StoreKind, brokerUrl?: string) {
+  const connections: OpenBroker[] = []
+  async function connect(url: string): Promise<Broker> {
+    const connection = await openBroker(url)
+    connections.push(connection)
+    return connection.broker
+  }
+  const broker = brokerUrl === undefined ? undefined : () => connect(brokerUrl)
+  const orders = await freshHoldfast(kind, { broker })
+  const { hf } = orders
+  const kitchenDatabase = await freshHoldfast(kind, { broker: broker ?? (() => databaseBroker(hf)) })
+  const kitchen = kitchenDatabase.hf
+  await kitchenDatabase.query(EFFECTS)
+
+  const suffix = randomBytes(4).toString('hex')
+  const dishes = hf.topic(`dishes-${suffix}`, DISHES)
+  const cooked = defineSagaReplies(hf, `cooked-${suffix}`)
+  const order = hf.saga('order', async (s, { dish, patienceMs }: Order) => {
+    const reply = { on: cooked, schema: Cooked, ...(patienceMs !== undefined && { timeoutMs: patienceMs }) }
+    const compensate = { type: 'stop', data: { dish } } as const
+    const { number } = await s.message('cook', dishes, 'cook', { dish }, { reply, compensate })
+    return number
   })
+  const metrics = createMetrics(hf)
+  await startWorker(hf, [order, cooked])
+
   return {
-    consumer,
+    hf,
+    kitchen,
+    order,
+    async startKitchen({ replies = 1, answer = (dish) => ({ number: dish.length }) }: KitchenOptions = {}) {
+      const note = (tx: OwnTransaction, id: string, what: string) =>
+        tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
+      const consumer = kitchen.topic(dishes.name, DISHES).consumer('kitchen', {
+        cook: sagaHandler(kitchen, async (tx, { dish }, { sagaId, replyTo }) => {
+          await note(tx, sagaId, `do ${dish}`)
+          for (let i = 0; i < replies; i++) await replyToSaga(kitchen, tx, replyTo, answer(dish))
+        }),
+        stop: sagaHandler(kitchen, (tx, { dish }, { sagaId }) => note(tx, sagaId, `compensate ${dish}`)),
+      })
+      await startWorker(kitchen, [consumer])
+    },
+    /** Counts the replies that the order service has consumed, including those that it has ignored. */
+    async handledReplies(): Promise<number> {
+      const series = `holdfast_handler_attempts_total{topic="cooked-${suffix}",group="sagas",outcome="handled"} `
+      const line = (await metrics()).split('\n').find((one) => one.startsWith(series))
+      return Number(line?.slice(series.length) ?? 0)
+    },
     async [Symbol.asyncDispose]() {
-      await consumer.stop()
-      await relay.stop()
+      metrics[Symbol.dispose]()
+      for (const database of [kitchenDatabase, orders]) await database[Symbol.asyncDispose]()
+      for (const { close } of connections) await close()
     },
   }
 }

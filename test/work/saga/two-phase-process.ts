@@ -2,9 +2,9 @@
  * A child process that runs two-phase sagas and then fails. In mode `crash`, it blocks one saga at each
  * failpoint and then kills itself. In mode `stop`, it pauses itself at one failpoint.
  */
-import { failpoints } from '../../../src/api/testing/index.ts'
+import { failpoints } from 'holdfast/internal/testing'
 import type { Addresses } from '../../two-phase/stores.ts'
-import { startRunner } from '../stores.ts'
+import { startWorker } from '../stores.ts'
 import { moveSaga, openTwoPhase, running } from './two-phase-saga.ts'
 
 const { at, mode, points } = JSON.parse(process.argv[2] as string) as {
@@ -26,11 +26,11 @@ const world = openTwoPhase({
 await world.twoPhase.check()
 const definition = moveSaga(world)
 if (mode === 'stop') failpoints.arm(points[0] as string, 'stop', { times: 1 })
-const runner = await startRunner(world.orders, [definition], { ttlMs: 1_500, concurrency: points.length })
+const worker = await startWorker(world.orders, [definition], { ttlMs: 1_500, concurrency: points.length })
 if (mode === 'stop') {
   const handle = await definition.start(world.orders, { fails: false }, { id: 'stopped' })
   await handle.result()
-  await runner.stop()
+  await worker.stop()
   print({ ended: true })
   process.exit(0)
 } else {
@@ -49,4 +49,3 @@ if (mode === 'stop') {
   }
   process.stdout.write(`${JSON.stringify({ stuck: points })}\n`, () => process.kill(process.pid, 'SIGKILL'))
 }
-await runner.done

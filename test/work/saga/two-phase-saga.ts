@@ -1,26 +1,31 @@
 /** A saga with one transaction over two databases. Used by both the tests and their child process. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import type { TwoPhase } from '../../../src/two-phase/two-phase.ts'
-import type { SagaContext } from '../../../src/work/definition/definition.ts'
-import { type Addresses, coordinatorOf, openStores, type Place, type Stores } from '../../two-phase/stores.ts'
-import type { Saga } from '../engine.ts'
-import { saga } from '../engine.ts'
-import { coordinator } from '../parts.ts'
+import { type ContextCarrier, holdfast, type OwnTransaction, sql } from 'holdfast'
+import { createTwoPhase } from 'holdfast/two-phase'
+import type { Store } from '../../../src/store/store.ts'
+import type { Addresses, Place, Stores } from '../../two-phase/stores.ts'
 import { quick } from '../stores.ts'
 
-export interface TwoPhaseWorld extends Stores {
-  readonly twoPhase: TwoPhase
-}
+export type TwoPhaseWorld = ReturnType<typeof openTwoPhase>
 
-export function openTwoPhase(at: Addresses): TwoPhaseWorld {
-  const stores = openStores(at, {
+/** Opens the databases as an application does. Sagas run on `orders`. */
+export function openTwoPhase(at: Addresses) {
+  const context: ContextCarrier = {
     capture: () => running.getStore(),
     restore: (id, run) => running.run(id as string, run),
-  })
-  return { ...stores, twoPhase: coordinatorOf(stores) }
+  }
+  const open = (url: string) => holdfast(url, { schema: 'public', context, maxConnections: 20 })
+  const orders = at.place === 'sqlite' ? holdfast(`sqlite:${at.orders}`, { context }) : open(at.orders)
+  const payments = open(at.payments)
+  const log = at.place === 'apart' ? open(at.log) : orders
+  return {
+    orders,
+    twoPhase: createTwoPhase(log, { orders, payments }),
+    async close() {
+      for (const hf of new Set([orders, log, payments])) await hf.close()
+    },
+  }
 }
 
 /** Holds the id of the current saga, so that a failpoint can block one particular saga. */
@@ -49,12 +54,12 @@ export interface Moved {
 }
 
 /** Defines a saga that writes to both stores. If `input.fails` is set, it then throws and compensates. */
-export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ fails: boolean }, Moved> {
-  return saga('move', async (s: SagaContext, input: { fails: boolean }) => {
+export function moveSaga({ orders, twoPhase }: TwoPhaseWorld) {
+  return orders.saga('move', async (s, input: { fails: boolean }): Promise<Moved> => {
     const moved = await s.twoPhase(
       'move',
-      coordinator(twoPhase, orders, payments),
-      async ({ a: o, b: p }, { saga: id }) => {
+      twoPhase,
+      async ({ orders: o, payments: p }, { saga: id }) => {
         await note(o, id, 'do')
         await note(p, id, 'do')
         return { from: 'orders', to: 'payments' }
@@ -62,7 +67,7 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
       {
         retry: { ...quick, maxAttempts: 50 },
         compensateRetry: { ...quick, maxAttempts: 50 },
-        compensate: async ({ a: o, b: p }, { saga: id, result }) => {
+        compensate: async ({ orders: o, payments: p }, { saga: id, result }) => {
           await note(o, id, `compensate ${result?.to}`)
           await note(p, id, `compensate ${result?.to}`)
         },
@@ -74,7 +79,7 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
 }
 
 /** Reads the saga's effects from each database with plain SQL. */
-export async function audit(world: Pick<TwoPhaseWorld, 'orders' | 'payments'>, id: string) {
+export async function audit(world: Pick<Stores, 'orders' | 'payments'>, id: string) {
   const of = async (store: Store) =>
     (await store.read<{ what: string }>(sql`select what from effects where saga = ${id} order by what`)).map(
       (row) => row.what,

@@ -1,14 +1,14 @@
+import { sql } from 'holdfast'
+import { failpoints } from 'holdfast/internal/testing'
 import { afterAll, afterEach, beforeAll, describe, expect, expectTypeOf, it } from 'vitest'
 import { startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
 import { until } from '#support/wait'
-import { failpoints } from '../../../src/api/testing/index.ts'
 import { migrations } from '../../../src/migrations/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
 import { POINTS as COORDINATOR } from '../../two-phase/points.ts'
 import { openWorld, type World } from '../../two-phase/world.ts'
-import { startRunner } from '../stores.ts'
+import { startWorker } from '../stores.ts'
 import { audit, EFFECTS, type Moved, moveSaga, openTwoPhase, PLACES } from './two-phase-saga.ts'
 
 afterEach(() => failpoints.reset())
@@ -42,34 +42,34 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
   it('returns its result and takes effect once in each store, even if replies are lost', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
-    const runner = await startRunner(mine.orders, [definition])
+    const worker = await startWorker(mine.orders, [definition])
     failpoints.arm('work.step.after', 'throw', { times: 2 })
     const handle = await definition.start(mine.orders, { fails: false }, { id: 'given' })
     const result = await handle.result()
     expectTypeOf(result).toEqualTypeOf<Moved>()
     expect(result).toEqual({ from: 'orders', to: 'payments' })
     expect(await audit(world, 'given')).toEqual({ orders: ['do'], payments: ['do'] })
-    await runner.stop()
+    await worker.stop()
     await mine.close()
   })
 
   it('is compensated once in both stores, and its compensation receives the result', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
-    const runner = await startRunner(mine.orders, [definition])
+    const worker = await startWorker(mine.orders, [definition])
     const handle = await definition.start(mine.orders, { fails: true }, { id: 'undone' })
     failpoints.arm('work.step.after', 'throw', { skip: 1, times: 2 })
     await expect(handle.result()).rejects.toMatchObject({ code: 'WORK_FAILED' })
     const both = ['compensate payments', 'do']
     expect(await audit(world, 'undone')).toEqual({ orders: both, payments: both })
-    await runner.stop()
+    await worker.stop()
     await mine.close()
   })
 
   it('leaves only barrier rows if it is compensated without ever having committed', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
-    const runner = await startRunner(mine.orders, [definition])
+    const worker = await startWorker(mine.orders, [definition])
     failpoints.arm('two-phase.deciding', 'throw', { times: 1_000 })
     failpoints.arm('two-phase.worked', 'throw', { times: 50 })
     const handle = await definition.start(mine.orders, { fails: false }, { id: 'undecided' })
@@ -79,7 +79,7 @@ describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
       sql`select phase from ${world.log.table('idempotency_record')} where id like 'undecided~%' and phase <> '' order by phase`,
     )
     expect(marks.map((row) => row.phase)).toEqual(['move/compensate', 'move/do'])
-    await runner.stop()
+    await worker.stop()
     await mine.close()
   })
 })
@@ -107,10 +107,10 @@ describe.each(['apart', 'orders'] as const)(
       expect(signal).toBe('SIGKILL')
       const mine = openTwoPhase(world.at)
       const definition = moveSaga(mine)
-      const runner = await startRunner(mine.orders, [definition])
+      const worker = await startWorker(mine.orders, [definition])
       for (const point of POINTS) {
         const failed = await definition
-          .get(mine.orders, point)
+          .get(point)
           .result()
           .then(
             () => false,
@@ -124,7 +124,7 @@ describe.each(['apart', 'orders'] as const)(
       await until(async () => (await preparedLeft(world)).length === 0, {
         what: 'no prepared transaction',
       })
-      await runner.stop()
+      await worker.stop()
       await mine.close()
     })
 
@@ -136,8 +136,8 @@ describe.each(['apart', 'orders'] as const)(
         await until(() => isStopped(child.pid), { intervalMs: 50 })
         const mine = openTwoPhase(world.at)
         const definition = moveSaga(mine)
-        const runner = await startRunner(mine.orders, [definition])
-        const handle = definition.get(mine.orders, 'stopped')
+        const worker = await startWorker(mine.orders, [definition])
+        const handle = definition.get('stopped')
         expect(await handle.result()).toEqual({ from: 'orders', to: 'payments' })
         child.thaw()
         await child.line((line) => line.ended === true)
@@ -145,7 +145,7 @@ describe.each(['apart', 'orders'] as const)(
           what: 'no prepared transaction',
         })
         expect(await audit(world, 'stopped')).toEqual({ orders: ['do'], payments: ['do'] })
-        await runner.stop()
+        await worker.stop()
         await mine.close()
       },
       60_000,
