@@ -43,7 +43,7 @@ export const bench: Bench = {
     return {
       bench: 'id-index',
       rows: toRows(samples),
-      // This ratio is not a performance goal. It verifies the advice in docs/how-to/ids.md.
+      // This ratio is not a performance goal. It verifies the advice in docs/locks-and-ids/ids.md.
       targets: Number.isFinite(value)
         ? [
             {

@@ -10,10 +10,11 @@ import { cpuOfServer } from '../lib/server-cpu.ts'
 import { walBytes } from '../lib/wal-bytes.ts'
 import { startRedis } from '../locks/servers.ts'
 import type { Input, Queue, Setup } from './queue.ts'
+import { measureStarts, STARTERS, STARTS } from './starts.ts'
 import { SYSTEMS, type System } from './systems.ts'
 import type { Finished, Report } from './worker.ts'
 
-interface Case extends Partial<Pick<Setup, 'kinds' | 'writes'>> {
+interface Case extends Partial<Pick<Setup, 'kinds' | 'keys' | 'writes'>> {
   readonly metric: string
   readonly systems: readonly System[]
   /** Set for a fleet. Otherwise one worker runs all jobs. */
@@ -24,6 +25,10 @@ interface Case extends Partial<Pick<Setup, 'kinds' | 'writes'>> {
   /** Names the metrics of what a job costs, if they are measured. */
   readonly costs?: string
   readonly minRounds?: number
+  /** The size of the backlog. Default `JOBS`. */
+  readonly jobs?: number
+  /** The minimum ratio of the first system to the second. */
+  readonly target?: number
 }
 
 const PEER = 'graphile-worker'
@@ -39,6 +44,8 @@ const ALL = [...ON_POSTGRES, 'bullmq (redis)'] as const
 const LIMITED = ['holdfast (limit)', 'holdfast (limit per key)', 'graphile-worker (limit per key)'] as const
 const PLAIN = 'holdfast (plain write)'
 const WRITERS = [PLAIN, 'graphile-worker (marker)', 'graphile-worker (local queue, marker)'] as const
+const ORDERED = 'holdfast (ordered)'
+const ORDERED_PEERS = ['pg-boss (key_strict_fifo)', 'graphile-worker (named queues)'] as const
 const NEARBY = 'one write each, nearby'
 const FAR = 'one write each, 5 ms added'
 
@@ -53,6 +60,34 @@ const CASES: readonly Case[] = [
   { metric: FAR, systems: ['holdfast', PEER, ...WRITERS], writes: true, addedMs: 5 },
   { metric: 'backlog, 0 ms added', systems: [...ALL, ...LIMITED], costs: 'backlog' },
   { metric: 'backlog, 2 ms added', systems: ON_POSTGRES, addedMs: 2 },
+  ...[10, 1_000].map((keys) => ({
+    metric: `ordered, ${keys} keys`,
+    systems: [ORDERED, ...ORDERED_PEERS] as const,
+    keys,
+  })),
+  {
+    metric: 'batches, a write per batch',
+    systems: ['holdfast (batches)', 'pg-boss (batches)'],
+    jobs: 60_000,
+    target: 2,
+  },
+  {
+    metric: 'batches, a write per job',
+    systems: [
+      'holdfast (batches, a write per job)',
+      'graphile-worker (local queue, marker)',
+      'pg-boss (batches, a write per job)',
+    ],
+    writes: true,
+    jobs: 20_000,
+    target: 3,
+  },
+  {
+    metric: 'batches of one',
+    systems: ['holdfast (batches of one)', 'graphile-worker (marker)'],
+    writes: true,
+    target: 1.3,
+  },
   { metric: 'three kinds', systems: ALL, kinds: 3 },
   { metric: 'single starts', systems: ALL, isLive: true },
   ...[0, 2].flatMap((addedMs) =>
@@ -77,6 +112,9 @@ const DEADLINE_MS = 120_000
  * - The main case: one worker with ten slots runs a backlog of jobs that each write one row. Some systems commit that write once,
  *   and the others may repeat it.
  * - The same worker runs empty jobs: a backlog, jobs of three kinds, and jobs that ten clients start one by one.
+ * - It also runs a backlog of empty jobs that must stay in order within each of 10 or 1,000 keys.
+ * - Batch jobs write their rows with one statement per batch or per job, in batches of 100 or of one.
+ * - One call adds 20 or 5,000 jobs.
  * - A fleet: N workers with one slot each get N jobs of 2 s.
  *
  * Some cases run again behind a proxy that adds 2 or 5 ms to each round trip of the workers.
@@ -91,6 +129,9 @@ export const bench: Bench = {
       for (const one of CASES.filter(({ metric }) => metric.includes(options.only ?? '')))
         for (let round = 0; round < (one.workers ? 1 : Math.max(options.rounds, one.minRounds ?? 0)); round++)
           for (const system of one.systems) samples.push(...(await measure(options, one, system, redis.url)))
+      for (const one of STARTS.filter(({ metric }) => metric.includes(options.only ?? '')))
+        for (let round = 0; round < options.rounds; round++)
+          for (const system of STARTERS) samples.push(await measureStarts(options, one, system))
     } finally {
       redis.stop()
     }
@@ -115,6 +156,17 @@ function targetsOf(samples: readonly Sample[]): BenchTarget[] {
     atMost(...against('write: cpu', 'holdfast', 'pg-boss (transactional)'), 1),
     atMost(...commitsOf(PLAIN), 1.3),
     atMost(...commitsOf('holdfast'), 1.3),
+    ...CASES.filter(({ keys }) => keys).map(({ metric }) =>
+      atLeast(
+        `${metric}: ${ORDERED} against the better peer`,
+        pairedRatio(samples, metric, ORDERED, ORDERED_PEERS),
+        2,
+      ),
+    ),
+    ...CASES.flatMap(({ metric, systems: [own, peer], target }) =>
+      target && own && peer ? atLeast(...against(metric, own, peer), target) : [],
+    ),
+    ...STARTS.map(({ metric }) => atMost(...against(metric, 'holdfast', 'pg-boss'), 1)),
     ...CASES.filter(({ workers }) => workers).map(({ metric }) =>
       atMost(...against(metric, 'holdfast', PEER), 1.2),
     ),
@@ -124,9 +176,9 @@ function targetsOf(samples: readonly Sample[]): BenchTarget[] {
 type Result = Omit<Sample, 'system'>
 
 function measure(options: BenchOptions, one: Case, system: System, redisUrl: string): Promise<Sample[]> {
-  const { metric, workers, addedMs, kinds = 1, writes = false } = one
+  const { metric, workers, addedMs, keys, kinds = 1, writes = false, jobs = JOBS } = one
   return withDatabase(options.serverUrl, async (url) => {
-    const setup = { system, url, redisUrl, kinds, writes, slots: SLOTS, connections: SLOTS }
+    const setup = { system, url, redisUrl, kinds, keys, writes, slots: SLOTS, connections: SLOTS }
     const pool = openPool(url, 1)
     await pool.query('create table effect (n integer); create table marker (job integer primary key)')
     const queue = await SYSTEMS[system]({ ...setup, writes: false }, async () => {})
@@ -135,7 +187,7 @@ function measure(options: BenchOptions, one: Case, system: System, redisUrl: str
     try {
       const results = workers
         ? await measureFleet(queue, ofWorker, metric, workers, options.rounds)
-        : await measureWorker(queue, ofWorker, one, Math.ceil(JOBS * options.scale), pool)
+        : await measureWorker(queue, ofWorker, one, Math.ceil(jobs * options.scale), pool)
       for (const result of results)
         options.progress(
           `${result.metric}: ${system}: ${result.value.toFixed(result.value < 10 ? 2 : 0)} ${result.unit}`,
@@ -155,7 +207,7 @@ async function measureFleet(queue: Queue, setup: Setup, metric: string, size: nu
     await sleep(1_000)
     const startMs = Date.now()
     await queue.addMany(inputsOf(size))
-    const { times, ...faults } = await fleet.finish(size)
+    const { times, numbers: _, ...faults } = await fleet.finish(size)
     results.push({ metric, unit: 'ms', value: Math.max(...times) - startMs, ...faults })
   }
   return results
@@ -181,10 +233,18 @@ async function measureWorker(
     for (let input = inputs.pop(); input !== undefined; input = inputs.pop()) await queue.add(input)
   }
   if (isLive) await Promise.all(Array.from({ length: SLOTS }, startOneByOne))
-  const { times, ...faults } = await worker.finish(count).finally(() => worker[Symbol.asyncDispose]())
+  const { times, numbers, ...faults } = await worker
+    .finish(count)
+    .finally(() => worker[Symbol.asyncDispose]())
   const measured = times.slice(count * WARM_UP)
   const perSecond = (1_000 * measured.length) / (Number(measured.at(-1)) - Number(measured[0]))
   const results: Result[] = [{ metric, unit: 'jobs/s', value: perSecond, ...faults }]
+  if (setup.keys !== undefined)
+    results.push({
+      metric: `${metric}: out of order`,
+      unit: 'jobs',
+      value: countOvertaken(numbers, setup.keys),
+    })
   if (costs === undefined || setup.system === 'bullmq (redis)') return results
   await sleep(300) // a connection reports its pages when it ends
   const after = await readCosts(pool)
@@ -216,6 +276,15 @@ async function readCosts(pool: pg.Pool): Promise<{ pages: number; walBytes: numb
   return { ...rows[0], walBytes: await walBytes(pool) }
 }
 
+/** Counts the jobs that have finished after a later job of their key. */
+function countOvertaken(numbers: readonly number[], keys: number): number {
+  const highest = Array<number>(keys).fill(-1)
+  return numbers.filter((n) => {
+    highest[n % keys] = Math.max(n, Number(highest[n % keys]))
+    return n < Number(highest[n % keys])
+  }).length
+}
+
 const inputsOf = (length: number) => Array.from({ length }, (_, n) => ({ n }))
 
 async function startWorkers(
@@ -240,7 +309,11 @@ async function startWorkers(
       const distinct = () => new Set(finished.map(([n]) => n)).size
       while ((finished.length < count || distinct() < count) && Date.now() < untilMs) await sleep(100)
       const faults = { lost: count - distinct(), duplicated: finished.length - distinct() }
-      return { times: finished.splice(0).map(([, atMs]) => atMs), ...faults }
+      return {
+        numbers: finished.map(([n]) => n),
+        times: finished.splice(0).map(([, atMs]) => atMs),
+        ...faults,
+      }
     },
     async [Symbol.asyncDispose]() {
       for (const child of children) child.disconnect()

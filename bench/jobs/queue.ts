@@ -12,6 +12,8 @@ export interface Setup {
   /** The size of the one pool that the queue and its jobs share. */
   readonly connections: number
   readonly kinds: number
+  /** The number of keys, for the systems that keep the jobs of a key apart. Default 200. */
+  readonly keys?: number | undefined
   /** If true, each job inserts a row into the table `effect`. */
   readonly writes: boolean
 }

@@ -2,6 +2,7 @@
 import type pg from 'pg'
 import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
+import { batchesOnBoss, batchesOnHoldfast } from './batches.ts'
 import { byHand } from './by-hand.ts'
 import {
   effectOf,
@@ -14,9 +15,9 @@ import {
   type Work,
 } from './queue.ts'
 
-const keyOf = ({ n }: Input): string => `customer-${n % 200}`
-const PER_KEY = { key: keyOf, concurrencyPerKey: 1 }
-const queueOf = (input: Input) => ({ queueName: keyOf(input) })
+const keyOf = ({ n }: Input, { keys = 200 }: Setup): string => `customer-${n % keys}`
+const PER_KEY = { concurrencyPerKey: 1 }
+const queueOf = (input: Input, setup: Setup) => ({ queueName: keyOf(input, setup) })
 /** With few keys, most of Graphile Worker's slots find no job, and by default then rest for two seconds. */
 const EAGER = { pollInterval: 100 }
 const LOCAL_QUEUE = { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }
@@ -27,16 +28,24 @@ export const SYSTEMS = {
   'holdfast (limit)': onHoldfast({ concurrency: 10 }),
   'holdfast (limit per key)': onHoldfast(PER_KEY),
   'holdfast (limit per key, plain write)': onHoldfast(PER_KEY, 'plain'),
+  'holdfast (ordered)': onHoldfast({ ordered: true }),
+  'holdfast (batches)': batchesOnHoldfast({ size: 100, statements: 'per batch' }),
+  'holdfast (batches, a write per job)': batchesOnHoldfast({ size: 100, statements: 'per job' }),
+  'holdfast (batches of one)': batchesOnHoldfast({ size: 1, statements: 'per job' }),
   'by hand': byHand,
   'graphile-worker': onGraphile({}, () => ({})),
   'graphile-worker (marker)': onGraphile({}, () => ({}), withMarkedWrite),
   'graphile-worker (limit per key)': onGraphile({}, queueOf),
+  'graphile-worker (named queues)': onGraphile(EAGER, queueOf),
   'graphile-worker (few keys)': onGraphile(EAGER, queueOf),
   'graphile-worker (few keys, marker)': onGraphile(EAGER, queueOf, withMarkedWrite),
   'graphile-worker (local queue)': onGraphile(LOCAL_QUEUE, () => ({})),
   'graphile-worker (local queue, marker)': onGraphile(LOCAL_QUEUE, () => ({}), withMarkedWrite),
   'pg-boss': onBoss,
-  'pg-boss (transactional)': onTransactionalBoss,
+  'pg-boss (key_strict_fifo)': (setup, work) => onBoss(setup, work, true),
+  'pg-boss (transactional)': batchesOnBoss({ size: 2, statements: 'per job' }),
+  'pg-boss (batches)': batchesOnBoss({ size: 100, statements: 'per batch' }),
+  'pg-boss (batches, a write per job)': batchesOnBoss({ size: 100, statements: 'per job' }),
   'bullmq (postgres)': onBull('postgres'),
   'bullmq (redis)': onBull('redis'),
 } satisfies Record<string, Open>
@@ -44,7 +53,9 @@ export const SYSTEMS = {
 export type System = keyof typeof SYSTEMS
 
 function onHoldfast(limits: object, write: 'once' | 'plain' = 'once'): Open {
-  return async ({ url, slots, connections, kinds, writes }, work) => {
+  const hasKey = 'concurrencyPerKey' in limits || 'ordered' in limits
+  return async (setup, work) => {
+    const { url, slots, connections, kinds, writes } = setup
     const { holdfast } = await import('holdfast/pg')
     const pool = openPool(url, connections)
     const hf = holdfast(pool)
@@ -57,7 +68,7 @@ function onHoldfast(limits: object, write: 'once' | 'plain' = 'once'): Open {
           else if (writes) await transaction('write', async (tx) => void (await tx.query(effectOf(input))))
           await work(input)
         },
-        limits,
+        { ...limits, ...(hasKey && { key: (input: Input) => keyOf(input, setup) }) },
       ),
     )
     return {
@@ -92,7 +103,11 @@ function withMarkedWrite(pool: pg.Pool, work: Work): Work {
   }
 }
 
-function onGraphile(worker: object, limitOf: (input: Input) => object, addWrite = withWrite): Open {
+function onGraphile(
+  worker: object,
+  limitOf: (input: Input, setup: Setup) => object,
+  addWrite = withWrite,
+): Open {
   return async (setup, given) => {
     const { Logger, makeWorkerUtils, run } = await import('graphile-worker')
     const { url, slots, connections, kinds } = setup
@@ -105,10 +120,14 @@ function onGraphile(worker: object, limitOf: (input: Input) => object, addWrite 
       namesOf(kinds).map((name) => [name, (input: unknown) => work(input as Input)]),
     )
     return {
-      add: (input) => utils.addJob(kindOf(input, kinds), input, limitOf(input)),
+      add: (input) => utils.addJob(kindOf(input, kinds), input, limitOf(input, setup)),
       addMany: (inputs) =>
         utils.addJobs(
-          inputs.map((payload) => ({ identifier: kindOf(payload, kinds), payload, ...limitOf(payload) })),
+          inputs.map((payload) => ({
+            identifier: kindOf(payload, kinds),
+            payload,
+            ...limitOf(payload, setup),
+          })),
         ),
       startWorker: () =>
         run({ ...shared, taskList, preset: { worker: { concurrentJobs: slots, ...worker } } }),
@@ -118,7 +137,7 @@ function onGraphile(worker: object, limitOf: (input: Input) => object, addWrite 
 }
 
 /** By default, pg-boss takes one job every two seconds. These options let it work through a backlog. */
-async function onBoss(setup: Setup, given: Work): Promise<Queue> {
+async function onBoss(setup: Setup, given: Work, isOrdered = false): Promise<Queue> {
   const { PgBoss } = await import('pg-boss')
   const { url, slots, connections, kinds } = setup
   const pool = openPool(url, connections)
@@ -127,14 +146,15 @@ async function onBoss(setup: Setup, given: Work): Promise<Queue> {
   const boss = new PgBoss({ db }).on('error', console.error)
   await boss.start()
   const names = namesOf(kinds)
-  for (const name of names) await boss.createQueue(name)
+  for (const name of names) await boss.createQueue(name, isOrdered ? { policy: 'key_strict_fifo' } : {})
+  const keyed = (input: Input) => (isOrdered ? { singletonKey: keyOf(input, setup) } : {})
   return {
-    add: (input) => boss.send(kindOf(input, kinds), input),
+    add: (input) => boss.send(kindOf(input, kinds), input, keyed(input)),
     async addMany(inputs) {
       for (const name of names)
         await boss.insert(
           name,
-          inputs.filter((input) => kindOf(input, kinds) === name).map((data) => ({ data })),
+          inputs.filter((input) => kindOf(input, kinds) === name).map((data) => ({ data, ...keyed(data) })),
         )
     },
     async startWorker() {
@@ -149,37 +169,6 @@ async function onBoss(setup: Setup, given: Work): Promise<Queue> {
       }
     },
     close: () => boss.stop().then(() => pool.end()),
-  }
-}
-
-/** Its write commits with the end of its job. It works through a backlog without pauses only in batches, so two jobs share each transaction. */
-async function onTransactionalBoss({ url, slots, connections }: Setup, work: Work): Promise<Queue> {
-  const { PgBoss } = await import('pg-boss')
-  const boss = new PgBoss({ connectionString: url, max: connections }).on('error', console.error)
-  const [name = ''] = namesOf(1)
-  await boss.start()
-  await boss.createQueue(name)
-  const options = {
-    batchSize: 2,
-    localConcurrency: slots,
-    pollingIntervalSeconds: 0.5,
-    burstWhenBatchFull: true,
-  }
-  return {
-    add: (input) => boss.send(name, input),
-    addMany: (inputs) =>
-      boss.insert(
-        name,
-        inputs.map((data) => ({ data })),
-      ),
-    startWorker: () =>
-      boss.work(name, { ...options, transactional: true }, async (jobs, tx) => {
-        for (const { data } of jobs as { data: Input }[]) {
-          await tx.executeSql(effectOf(data) as never) // pg-boss passes it on to pg
-          await work(data)
-        }
-      }),
-    close: () => boss.stop(),
   }
 }
 

@@ -9,7 +9,14 @@ import { atLeast, median, pairedRatio, quantile, type Sample, toRows } from '../
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Hold, Order } from './contender.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
-import { ADVISORY, type Engine, type Implementation, implementationsOf } from './implementations.ts'
+import {
+  ADVISORY,
+  type Engine,
+  FENCED,
+  FENCED_BY_HAND,
+  type Implementation,
+  implementationsOf,
+} from './implementations.ts'
 import { startEtcd, startRedis, startZookeeper } from './servers.ts'
 
 /** The numbers of contending processes, each with the share of the advisory lock's rate that Holdfast must reach. */
@@ -81,6 +88,12 @@ export const bench: Bench = {
         share,
       )
     })
+    for (const load of ['uncontended', ...TARGETS.keys().map((count) => `${count} processes`)]) {
+      const metric = `postgres, ${load}`
+      if (!metric.includes(only)) continue
+      const ratio = pairedRatio(samples, metric, FENCED, FENCED_BY_HAND)
+      targets.push(atLeast(`${metric}: rate against a fenced lease by hand`, ratio, 0.9))
+    }
     return { bench: 'locks', rows: toRows(samples), targets }
   },
 }

@@ -12,6 +12,7 @@ import zookeeper from 'node-zookeeper-client'
 import type pg from 'pg'
 // @ts-expect-error: the package's exports omit its types
 import Redlock from 'redlock'
+import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
 
 /** A lock implementation to measure. `hold` acquires the lock, runs `inside` and releases the lock. */
@@ -24,10 +25,14 @@ export interface Implementation {
 }
 
 const TTL_MS = 30_000
+/** How often a hand-written lock retries. */
+const POLL_MS = 5
 
 export type Engine = 'postgres' | 'sqlite' | 'redis' | 'etcd' | 'zookeeper'
 
 export const BY_HAND = 'two UPDATEs by hand'
+export const FENCED = 'holdfast, with a fenced write'
+export const FENCED_BY_HAND = 'lease by hand, with a fenced write'
 export const ADVISORY = 'advisory lock (no token, not durable)'
 
 /** Opens Holdfast's locks with default options, and the peers of that engine. */
@@ -36,7 +41,7 @@ export async function implementationsOf(engine: Engine, url: string): Promise<Im
   if (engine === 'etcd') return etcdImplementations(url)
   if (engine === 'postgres') return postgresImplementations(openPool(url, 4))
   if (engine === 'zookeeper') {
-    const locks = createLocks({ engine: zookeeperLocks(() => zookeeper.createClient(url)) })
+    const locks = createLocks({ engine: zookeeperLocks(() => zookeeper.createClient(url)), fence: false })
     return [ours('holdfast', locks, async () => {})]
   }
   const hf = holdfast(url)
@@ -65,7 +70,7 @@ function redisImplementations(url: string): Implementation[] {
   const redlock = new Redlock([other], { retryCount: -1 })
   redlock.on('error', () => {})
   return [
-    ours('holdfast', createLocks({ engine: redisLocks(mine) }), quit(mine)),
+    ours('holdfast', createLocks({ engine: redisLocks(mine), fence: false }), quit(mine)),
     {
       system: 'SET NX, Lua release',
       waits: false,
@@ -99,17 +104,57 @@ export async function postgresImplementations(pool: pg.Pool): Promise<Implementa
   await pool.query(
     'create table if not exists bare_lease (name text primary key, epoch bigint not null, until_ms bigint not null) with (fillfactor = 50)',
   )
-  await pool.query(
-    "insert into bare_lease select 'n' || i, 0, 0 from generate_series(0, 63) as i on conflict do nothing",
-  )
+  await pool.query(`
+    insert into bare_lease select 'n' || i, 0, 0 from generate_series(0, 63) as i on conflict do nothing;
+    insert into bare_lease values ('contended', 0, 0) on conflict do nothing;
+    create table if not exists counter (name text primary key, n bigint not null) with (fillfactor = 50);
+    insert into counter select name, 0 from bare_lease on conflict do nothing`)
   const now = '(extract(epoch from clock_timestamp()) * 1000)::bigint'
   const take = {
     name: 'take',
     text: `update bare_lease set epoch = epoch + 1, until_ms = ${now} + ${TTL_MS} where name = $1 and until_ms <= ${now} returning epoch`,
   }
   const give = { name: 'give', text: 'update bare_lease set until_ms = 0 where name = $1 and epoch = $2' }
+  const write = { name: 'write', text: 'update counter set n = n + 1 where name = $1' }
+  // FOR SHARE keeps the lease from being taken over until the write has committed.
+  const fencedWrite = {
+    name: 'fenced write',
+    text: `${write.text} and exists (select from bare_lease where name = $1 and epoch = $2 for share)`,
+  }
+  async function acquire(name: string): Promise<string> {
+    for (; ; await sleep(POLL_MS * (0.5 + Math.random()))) {
+      const { rows } = await pool.query({ ...take, values: [name] })
+      if (rows.length === 1) return rows[0].epoch
+    }
+  }
+  const locks = createLocks(hf)
   return [
-    ours('holdfast', createLocks(hf), hf.close),
+    {
+      system: FENCED,
+      waits: true,
+      hold: (name, inside) =>
+        locks.withLock(name, async () => {
+          await inside()
+          await hf.transaction((tx) => tx.query({ ...write, values: [name] }))
+        }),
+      close: async () => {},
+    },
+    {
+      // Like Holdfast's lock, it is durable, expires, and rejects the write of a former holder. But it is not fair.
+      system: FENCED_BY_HAND,
+      waits: true,
+      async hold(name, inside) {
+        const values = [name, await acquire(name)]
+        await inside()
+        await inTransaction(pool, async (client) => {
+          const { rowCount } = await client.query({ ...fencedWrite, values })
+          if (rowCount !== 1) throw new Error('the lease was lost')
+        })
+        await pool.query({ ...give, values })
+      },
+      close: async () => {},
+    },
+    ours('holdfast', locks, hf.close),
     {
       system: BY_HAND,
       waits: false,
@@ -138,9 +183,9 @@ export async function postgresImplementations(pool: pg.Pool): Promise<Implementa
 
 function etcdImplementations(url: string): Implementation[] {
   const [mine, other] = [new Etcd3({ hosts: url }), new Etcd3({ hosts: url })]
-  /** The driver's lock cannot wait, so a contender tries again after 5 ms. */
+  /** The driver's lock cannot wait, so a contender polls. */
   async function acquire(name: string): Promise<Lock> {
-    for (; ; await sleep(5)) {
+    for (; ; await sleep(POLL_MS)) {
       try {
         return await other.lock(`bare/${name}`).ttl(30).acquire()
       } catch (error) {
@@ -149,7 +194,7 @@ function etcdImplementations(url: string): Implementation[] {
     }
   }
   return [
-    ours('holdfast', createLocks({ engine: etcdLocks(mine) }), async () => mine.close()),
+    ours('holdfast', createLocks({ engine: etcdLocks(mine), fence: false }), async () => mine.close()),
     {
       system: 'etcd3 lock()',
       waits: true,

@@ -8,13 +8,19 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { install } from '../../test/integrations/libraries/install.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { atMost, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, atMost, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Phase } from './contender.ts'
 import { type SystemName, TABLES } from './systems.ts'
 
 const PEERS: SystemName[] = ['graphile-worker', 'pg-boss (notify)', 'pg-boss (ordered)']
 const VARIANTS: SystemName[] = ['holdfast (retention running)', 'holdfast (Drizzle)', 'holdfast (Prisma)']
+/** Both keep the order of a key, and commit up to 100 messages together with one INSERT. */
+const PER_BATCH = [
+  'holdfast (one statement per batch)',
+  'pg-boss (ordered, one statement per batch)',
+] as const
+const PER_BATCH_METRIC = 'one statement per batch'
 const UNITS = {
   cpu: 'µs',
   nodeCpu: 'µs',
@@ -33,6 +39,7 @@ export const bench: Bench = {
       await measureCost(options, ['holdfast', 'holdfast (batches)', ...PEERS, 'bare SQL'], phases, samples)
     for (const keys of [10, 1_000])
       if (wants(`drain of ${keys} keys`)) await measureKeys(options, keys, samples)
+    if (wants(PER_BATCH_METRIC)) await measureBatches(options, samples)
     if (options.only === 'baseline') {
       if (!process.env.HOLDFAST_BENCH_BASELINE)
         throw new Error('set HOLDFAST_BENCH_BASELINE to the absolute path of a built checkout')
@@ -54,6 +61,11 @@ export const bench: Bench = {
       atMost('messages.live.roundTripsDrizzle', own('live roundTrips', 'holdfast (Drizzle)'), 5.1),
       atMost('messages.live.roundTripsPrisma', own('live roundTrips', 'holdfast (Prisma)'), 9),
       atMost('messages.drainBatches.cpuVsBestPeer', versus('drain cpu', PEERS, 'holdfast (batches)'), 1),
+      atLeast(
+        'messages.oneStatementPerBatch.vsPgBoss',
+        pairedRatio(samples, PER_BATCH_METRIC, ...PER_BATCH),
+        2,
+      ),
       atMost('messages.live.cpuVsBaseline', versus('live cpu', 'holdfast (baseline)'), 1.05),
       atMost('messages.drain.cpuVsBaseline', versus('drain cpu', 'holdfast (baseline)'), 1.05),
       atMost('messages.latencyP50.vsBestPeer', versus('latency p50', PEERS), 1.3),
@@ -112,6 +124,23 @@ async function measureKeys(
         progress(`round ${round + 1}: ${metric}, ${system}`)
         const { perSecond, lost = 0, duplicated = 0 } = await ask('drain', count)
         samples.push({ system, metric, unit: '1/s', value: Number(perSecond), lost, duplicated })
+      }
+  })
+}
+
+/** Drains a backlog over 1,000 keys. It is larger than the others, because 5,000 messages take a fraction of a second. */
+async function measureBatches({ serverUrl, rounds, scale, progress }: BenchOptions, samples: Sample[]) {
+  const [metric, count] = [PER_BATCH_METRIC, Math.ceil(20_000 * scale)]
+  await withContenders(serverUrl, [...PER_BATCH], async (contenders) => {
+    for (const { ask } of contenders) await ask('drain', count) // warms up
+    for (let round = 0; round < rounds; round++)
+      for (const { system, ask } of round % 2 === 0 ? contenders : contenders.toReversed()) {
+        progress(`round ${round + 1}: ${metric}, ${system}`)
+        const { perSecond, cpu, lost = 0, duplicated = 0 } = await ask('drain', count)
+        samples.push(
+          { system, metric, unit: '1/s', value: Number(perSecond), lost, duplicated },
+          { system, metric: `${metric}, cpu`, unit: 'µs', value: Number(cpu) },
+        )
       }
   })
 }

@@ -44,6 +44,12 @@ const insertInvoice = ({ id }: Order) => ({
   values: [id],
 })
 
+const insertInvoices = (orders: readonly Order[]) => ({
+  name: 'invoices',
+  text: 'insert into invoices select unnest($1::integer[])',
+  values: [orders.map(({ id }) => id)],
+})
+
 const schema = {
   '~standard': { version: 1, vendor: 'bench', validate: (value: unknown) => ({ value: value as Order }) },
 } as const
@@ -53,7 +59,7 @@ type Insert = (tx: Foreign, table: 'orders' | 'invoices', id: number) => unknown
 async function onHoldfast(
   hf: ReturnType<typeof holdfast>,
   insert: Insert,
-  { isBatch = false, queue = {}, retentionMs = 3_600_000 } = {},
+  { isBatch = false, isOneStatement = false, queue = {}, retentionMs = 3_600_000 } = {},
 ): Promise<System> {
   await hf.migrate()
   const topicOf = (name: string) =>
@@ -70,12 +76,15 @@ async function onHoldfast(
         onStart(data as Order)
         return insert(tx, 'invoices', (data as Order).id)
       }
+      async function placedAll(tx: OwnTransaction, events: readonly { data: unknown }[]): Promise<void> {
+        const batch = events.map(({ data }) => data as Order)
+        if (isOneStatement) {
+          batch.forEach(onStart)
+          await tx.execute(sql`insert into invoices select unnest(${batch.map(({ id }) => id)}::integer[])`)
+        } else for (const order of batch) await placed(tx, order)
+      }
       const consumers = topics.map((name) =>
-        isBatch
-          ? topicOf(name).batchConsumer('c', async (tx, events) => {
-              for (const { data } of events) await placed(tx, data)
-            })
-          : topicOf(name).consumer('c', { placed }),
+        isBatch ? topicOf(name).batchConsumer('c', placedAll) : topicOf(name).consumer('c', { placed }),
       )
       const worker = hf.worker(consumers, { queue })
       await worker.start()
@@ -167,7 +176,7 @@ async function orderedGraphile(url: string): Promise<System> {
 
 /** `ordered` keeps the order of a key, and commits 100 jobs together with their completion. */
 const pgBoss =
-  (mode: 'notify' | 'ordered') =>
+  (mode: 'notify' | 'ordered', { isOneStatement = false } = {}) =>
   async (url: string): Promise<System> => {
     const [notify, isOrdered] = [mode === 'notify', mode === 'ordered']
     // pg-boss has its own pool here, which counts towards its connections. Ordered handlers write through it.
@@ -209,9 +218,14 @@ const pgBoss =
           }
           await Promise.all(Array.from({ length: isOrdered ? 1 : HANDLERS }, work))
         }
+        const handleAll = (jobs: { data: Order }[], tx: Foreign) => {
+          const batch = jobs.map(({ data }) => data)
+          batch.forEach(onStart)
+          return tx.executeSql(insertInvoices(batch)).then(() => {})
+        }
         for (const name of topics) {
           await boss.createQueue(name, queue)
-          await boss.work(name, options, handle as never)
+          await boss.work(name, options, (isOneStatement ? handleAll : handle) as never)
         }
         return () => Promise.all(topics.map((name) => boss.offWork(name)))
       },
@@ -262,6 +276,7 @@ export const SYSTEMS = {
     return onHoldfast(other.holdfast(url, { maxConnections: CONNECTIONS }), ownInsert, {})
   },
   'holdfast (batches)': own({ isBatch: true }),
+  'holdfast (one statement per batch)': own({ isBatch: true, isOneStatement: true }),
   'holdfast (retention running)': own({ retentionMs: 100, queue: { sweepIntervalMs: 200 } }),
   'holdfast (Drizzle)': through('drizzle'),
   'holdfast (Prisma)': through('prisma'),
@@ -269,6 +284,7 @@ export const SYSTEMS = {
   'graphile-worker (ordered)': orderedGraphile,
   'pg-boss (notify)': pgBoss('notify'),
   'pg-boss (ordered)': pgBoss('ordered'),
+  'pg-boss (ordered, one statement per batch)': pgBoss('ordered', { isOneStatement: true }),
   'bare SQL': bareSql,
 } satisfies Record<string, (url: string) => Promise<System>>
 

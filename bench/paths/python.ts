@@ -4,7 +4,7 @@ import { promisify } from 'node:util'
 import { holdfast } from 'holdfast'
 import type { Path, Result } from './path.ts'
 
-const TARGETS = { once: 6, handle: 6, publish_many: 5 }
+const TARGETS = { once: 4, handle: 4, publish_many: 5 }
 const CALLS = 50
 const pathOf = (file: string) => fileURLToPath(new URL(file, import.meta.url))
 

@@ -2,12 +2,13 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { ADDED_MS, startProxy } from '../lib/proxy.ts'
-import { atLeast, type BenchRow, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { cpuOfServer } from '../lib/server-cpu.ts'
 import { CASES, type Case, COUNT_EFFECTS, TABLES } from './cases.ts'
 import type { Turn, TurnResult } from './contender.ts'
 import { LIBRARIES, type LibraryName } from './libraries.ts'
+import { measureStartUp, START_UP, targetsOfStartUp } from './start-up.ts'
 import { markdownTable, PLACES, type Place, ratioOf } from './table.ts'
 
 const ALL_LIBRARIES = Object.keys(LIBRARIES) as LibraryName[]
@@ -27,6 +28,20 @@ const WARM_UP_CALLS = { nearby: 12_000, distant: 400 }
 const TURNS_PER_ROUND = 5
 const TURN_MS = 300
 
+/** The share of the hand-written code's rate that Holdfast must reach. */
+const TARGETS: readonly (readonly [Case, Place, LibraryName, number])[] = [
+  ['transaction', 'nearby', 'pg', 0.85],
+  ['transfer', 'nearby', 'pg', 0.85],
+  ['once', 'nearby', 'pg', 0.85],
+  ['versioned', 'nearby', 'pg', 0.8],
+  ['versioned in tx', 'nearby', 'pg', 0.75],
+  ['versioned in tx', 'distant', 'pg', 1],
+  ['versioned in tx', 'nearby', 'Drizzle', 0.75],
+  ['versioned in tx', 'distant', 'Drizzle', 1],
+  ['versioned in tx', 'nearby', 'pg, unprepared', 0.7],
+  ['versioned in tx', 'nearby', 'Kysely', 0.55],
+]
+
 type Contender = Awaited<ReturnType<typeof startContender>>
 
 /**
@@ -37,23 +52,25 @@ type Contender = Awaited<ReturnType<typeof startContender>>
 export const bench: Bench = {
   async run(options) {
     const requests = CASES.filter((name) => name.includes(options.only ?? ''))
-    const rows = toRows(await withContenders(options.serverUrl, [], (all) => compare(all, requests, options)))
+    const samples = START_UP.includes(options.only ?? '') ? await measureStartUp(options) : []
+    const startUpTargets = samples.length > 0 ? targetsOfStartUp(samples) : []
+    if (requests.length === 0) return { bench: 'requests', rows: toRows(samples), targets: startUpTargets }
+    samples.push(...(await withContenders(options.serverUrl, [], (all) => compare(all, requests, options))))
+    const rows = toRows(samples)
     const measured = requests.flatMap((request) =>
       librariesOf(request).map((library) => [request, library] as const),
     )
     options.progress(`\n${markdownTable(rows, measured)}`)
-    return { bench: 'requests', rows, targets: requests.includes('versioned in tx') ? targetsOf(rows) : [] }
-  },
-}
-
-function targetsOf(rows: readonly BenchRow[]): BenchTarget[] {
-  const target = (place: Place, library: LibraryName, bound: number) =>
-    atLeast(
-      `versioned in tx, ${place}, ${library}: rate / by hand`,
-      ratioOf(rows, 'versioned in tx', place, library),
-      bound,
+    const targets = TARGETS.filter(([request]) => requests.includes(request)).map(
+      ([request, place, library, bound]) =>
+        atLeast(
+          `${request}, ${place}, ${library}: rate / by hand`,
+          ratioOf(rows, request, place, library),
+          bound,
+        ),
     )
-  return PREPARING.flatMap((library) => [target('nearby', library, 0.75), target('distant', library, 1)])
+    return { bench: 'requests', rows, targets: [...targets, ...startUpTargets] }
+  },
 }
 
 async function compare(

@@ -15,14 +15,16 @@ import { acquireLock, holdfastStep, releaseLock } from '../../src/primitives/thr
 import { returnConnection, takeConnection } from '../../src/primitives/thrift/pool.ts'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
 import { perSecond, sampleOneAndMany } from '../lib/clients.ts'
-import { atLeast, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, atMost, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
+import { measurePython, PYTHON_CALLS, pythonMetric } from './python.ts'
 
 type Hf = ReturnType<typeof holdfast>
 
 /**
  * Measures the overhead of the Thrift transport. Client and server run in this process and connect over
- * loopback. All variants use the same PostgreSQL server. No Python code is measured.
+ * loopback. All variants use the same PostgreSQL server.
+ * With HOLDFAST_BENCH_PYTHON, it also measures the CPU time of the Python package.
  */
 export const bench: Bench = {
   async run(options) {
@@ -35,6 +37,7 @@ export const bench: Bench = {
         samples.push(...(await measureLocks(hf, options)), ...(await measureSagas(hf, options)))
         await hf.close()
         await pool.end()
+        samples.push(...(await measurePython(url, options)))
       })
     }
     const targets = [
@@ -44,6 +47,13 @@ export const bench: Bench = {
         0.5,
       ),
       atLeast('thrift.saga.vsHttp', pairedRatio(samples, 'saga, 16 at a time', 'thrift', 'http'), 0.9),
+      ...PYTHON_CALLS.map((call) =>
+        atMost(
+          `thrift.python.${call}.vsHandWritten`,
+          pairedRatio(samples, pythonMetric(call), 'holdfast', 'hand-written'),
+          2,
+        ),
+      ),
     ]
     return {
       bench: 'thrift',

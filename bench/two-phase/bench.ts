@@ -9,10 +9,12 @@ import { byHand } from './by-hand.ts'
 import { measureTransfers, transferTargets } from './transfers.ts'
 
 const MOVED = 'insert into moved (id, v) values ($1, $2)'
+const SAME_GUARANTEE = 'by hand with receipts, log in a participant'
 
 /**
  * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast and a
  * hand-written coordinator each run with the log in a third database, and with the log in the first participant.
+ * The targets compare with the coordinator that has receipts, because only that one notices a lost branch.
  */
 export const bench: Bench = {
   async run(options) {
@@ -29,7 +31,9 @@ export const bench: Bench = {
       const pools = [a, b, c].map((url) => openPool(url, 17)) as [pg.Pool, pg.Pool, pg.Pool]
       const [orders, payments, log] = [connect(pools[0]), connect(pools[1]), connect(pools[2])]
       for (const pool of pools.slice(0, 2))
-        await pool.query('create table moved (id text primary key, v text)')
+        await pool.query(
+          'create table moved (id text primary key, v text); create table receipt (id text primary key)',
+        )
       await log.migrate()
       await orders.migrate()
       await payments.migrate()
@@ -45,16 +49,19 @@ export const bench: Bench = {
           Promise.all([tx.orders.query(insert(id)), tx.payments.query(insert(id))]),
         )
       }
-      const baseline = (decisions: pg.Pool) =>
+      const baseline = (decisions: pg.Pool, hasReceipts = false) =>
         byHand(
           [pools[0], pools[1]],
           decisions,
           () => `${round}-${n++}`,
           (tx, id) => tx.query(insert(id)),
+          { hasReceipts },
         )
       const ways: Record<string, () => Promise<unknown>> = {
         'by hand, log apart': baseline(pools[2]),
         'by hand, log in a participant': baseline(pools[0]),
+        'by hand with receipts, log apart': baseline(pools[2], true),
+        [SAME_GUARANTEE]: baseline(pools[0], true),
         'holdfast, log apart': holdfast(apart),
         'holdfast, log in a participant': holdfast(inside),
       }
@@ -68,7 +75,7 @@ export const bench: Bench = {
     }
 
     const ratio = (system: string, clients: number): number =>
-      pairedRatio(samples, `two-phase, ${clients} at a time`, system, 'by hand, log in a participant')
+      pairedRatio(samples, `two-phase, ${clients} at a time`, system, SAME_GUARANTEE)
     return {
       bench: 'two-phase',
       rows: toRows(samples),
