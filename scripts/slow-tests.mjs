@@ -27,15 +27,15 @@ const RELATED_TESTS = [
   [/^devtools\/src\/(sql|postgres)\//, DEVTOOLS],
   [/^clients\/python\//, 'test/system/python'],
   [
-    /^docs\/(how-to|tutorial|reference)\//,
+    /^docs\/(?!contributing|design|images)[\w-]+\//,
     'test/system/docs',
     'test/system/python/guides',
     `${HOLDFAST}/messaging/broker/kafka/guide`,
   ],
-  [/^docs\/how-to\/scaling\/|^src\/cli\/import\//, `${HOLDFAST}/messaging/broker/kafka/growth`],
+  [/^docs\/scaling\/|^src\/cli\/import\//, `${HOLDFAST}/messaging/broker/kafka/growth`],
   [/^examples\//, 'test/system/examples'],
   [/^examples\/food-delivery\//, 'test/system/demo'],
-  [/^scripts\/(build|prepack)|package\.json$|^\.npmrc$|^docs\/tutorial\/install/, 'test/system/package'],
+  [/^scripts\/(build|prepack)|package\.json$|^\.npmrc$|^docs\/get-started\/install/, 'test/system/package'],
   [/^test\/(support|contracts)\/|^vitest\.config\.ts$|^package-lock\.json$/, DEVTOOLS, HOLDFAST],
 ]
 

@@ -9,7 +9,7 @@ export const PAGES = new Map([
   ['README.md', 'overview.md'],
   ['CHANGELOG.md', 'changelog.md'],
   ['CONTRIBUTING.md', 'contributing/index.md'],
-  ['clients/python/README.md', 'reference/python.md'],
+  ['clients/python/README.md', 'your-stack/python.md'],
   ...filesUnder('devtools/docs', '.md').map((path) => [
     path,
     path.replace('docs/', '').replace('README', 'index'),

@@ -1,5 +1,5 @@
 /**
- * Generates the tables in docs/reference/errors.md from `src/core/errors/error-table.ts`.
+ * Generates the tables in docs/failures/errors.md from `src/core/errors/error-table.ts`.
  * With `--check` it changes nothing and fails if the page differs.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { ERROR_SECTIONS } from '../../src/core/errors/error-table.ts'
 import { root } from '../tool.mjs'
 
-const path = join(root, 'docs/reference/errors.md')
+const path = join(root, 'docs/failures/errors.md')
 const before = readFileSync(path, 'utf8')
 let after = before
 for (const [section, kinds] of Object.entries(ERROR_SECTIONS)) {
@@ -20,7 +20,7 @@ for (const [section, kinds] of Object.entries(ERROR_SECTIONS)) {
 if (after === before) process.exit(0)
 if (process.argv.includes('--check')) {
   console.error(
-    'docs/reference/errors.md differs from src/core/errors/error-table.ts: run npm run docs -- generate',
+    'docs/failures/errors.md differs from src/core/errors/error-table.ts: run npm run docs -- generate',
   )
   process.exit(1)
 }

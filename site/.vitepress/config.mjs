@@ -38,8 +38,8 @@ export default defineConfig({
     nav: [
       { text: 'Guide', link: '/overview', activeMatch: '^/(?!api/|$)' },
       { text: 'API', link: '/reference/entry-points', activeMatch: '^/api/' },
-      { text: 'Performance', link: '/explanation/performance' },
-      { text: 'Compared with', link: '/explanation/compared-with' },
+      { text: 'Performance', link: '/get-started/performance' },
+      { text: 'Alternatives', link: '/get-started/alternatives' },
     ],
     sidebar: JSON.parse(readFileSync(new URL('../.cache/sidebar.json', import.meta.url), 'utf8')),
     outline: [2, 3],

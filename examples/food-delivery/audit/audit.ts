@@ -5,7 +5,7 @@ export interface CustomersView {
   readonly answered: ReadonlyMap<string, string>
 }
 
-/** The number of violations of each rule. `docs/reference/demo.md` defines the rules. */
+/** The number of violations of each rule. `docs/examples/demo.md` defines the rules. */
 export interface Anomalies {
   moneyCreatedOrLost: number
   dishesOversold: number

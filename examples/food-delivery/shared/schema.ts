@@ -2,7 +2,7 @@ import * as v from 'valibot'
 import type { ServiceName } from './domain.ts'
 
 /**
- * The tables of the four services. docs/reference/demo.md explains the columns. `createTables` replaces
+ * The tables of the four services. docs/examples/demo.md explains the columns. `createTables` replaces
  * `serial` with the database's auto-increment type. Order ids and idempotency keys deliberately lack extra
  * unique constraints: early versions of real systems rarely have them, and the audit needs to see duplicates.
  */

@@ -77,8 +77,7 @@ it('prints the output that the page shows, and its saga outlasts an outage of th
     expect([await balanceIn(eu), await balanceIn(us)]).toEqual([63 - 7, 137 + 7])
   }
   await followGuide({
-    page: 'outgrowing-one-database',
-    section: 'explanation',
+    page: 'scaling/sharding',
     packages: ['pg'],
     env,
     afterwards,

@@ -16,10 +16,8 @@ import { freshDatabase } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
 export interface Guide {
-  /** The name of a page, without its folder. */
+  /** The path of a page in docs, without its extension. */
   readonly page: string
-  /** The page's folder in docs. Default `how-to`. */
-  readonly section?: string
   /** If the page has tabs, the heading of the one to follow. */
   readonly tab?: string
   /** The packages that the page tells its reader to install, besides Holdfast. With `tsx`, its files run with that. With `pg`, it gets a DATABASE_URL, and its name as TEST_DATABASE. */
@@ -41,19 +39,12 @@ export const NPX = `npx() {
   esac
 }`
 
-export async function followGuide({
-  page,
-  section = 'how-to',
-  tab,
-  packages,
-  env,
-  afterwards,
-}: Guide): Promise<void> {
+export async function followGuide({ page, tab, packages, env, afterwards }: Guide): Promise<void> {
   using folder = tempFolder('guide')
   await using database = packages.includes('pg') ? await freshDatabase() : undefined
   linkPackages(folder.path, ...packages)
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  const blocks = readBlocks(withOnlyTab(readFileSync(join(root, `docs/${section}/${page}.md`), 'utf8'), tab))
+  const blocks = readBlocks(withOnlyTab(readFileSync(join(root, `docs/${page}.md`), 'utf8'), tab))
   expect.hasAssertions()
 
   for (const [i, { info, text }] of blocks.entries()) {

@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { root } from '#support/checkout'
 import { readBlocks } from './blocks.ts'
 
-export const GUIDE = readFileSync(join(root, 'docs/how-to/scaling/grow-your-system.md'), 'utf8')
+export const GUIDE = readFileSync(join(root, 'docs/scaling/grow-your-system.md'), 'utf8')
 export const GUIDE_BLOCKS = readBlocks(GUIDE)
 
 export function scriptWith(words: string): string {

@@ -10,15 +10,15 @@ import { ownNats, ownRabbitmq } from '#support/servers'
 import { followGuide } from './follow-guide.ts'
 
 it.each([
-  { page: 'metrics-and-traces', packages: ['zod'] },
-  { page: 'serverless', packages: ['pg'] },
-  { page: 'studio', packages: [] },
+  { page: 'production/metrics-and-traces', packages: ['zod'] },
+  { page: 'your-stack/serverless', packages: ['pg'] },
+  { page: 'production/studio', packages: [] },
 ])('$page prints the output that it shows', followGuide)
 
 it('nestjs prints the output that it shows, and its upgrade check runs no pending saga', async () => {
   const [port] = await freePorts(1)
   await followGuide({
-    page: 'nestjs',
+    page: 'your-stack/nestjs',
     packages: ['@nestjs/common', '@nestjs/core', '@nestjs/platform-express', 'typeorm', 'pg', 'zod', 'tsx'],
     env: { PORT: `${port}` },
     async afterwards(folder) {
@@ -45,7 +45,7 @@ it('nestjs prints the output that it shows, and its upgrade check runs no pendin
 it('run-in-production prints the output that it shows', async () => {
   const [port] = await freePorts(1)
   await followGuide({
-    page: 'run-in-production',
+    page: 'production/run-in-production',
     packages: [],
     env: { HOST: '127.0.0.1', PORT: `${port}` },
   })
@@ -60,7 +60,7 @@ it.for([
   if (server === undefined) return skip(`${tab} is not installed`)
   onTestFinished(() => server.kill())
   await followGuide({
-    page: 'brokers',
+    page: 'services/brokers',
     tab,
     packages: ['zod', ...drivers],
     env: { [`${tab.toUpperCase()}_URL`]: server.url },

@@ -1,4 +1,4 @@
-/** Runs the code of docs/how-to/background-jobs.md. */
+/** Runs the code of docs/essentials/jobs.md. */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { storeKinds } from '#support/stores'
 import { readBlocks } from './blocks.ts'
 
 const [MINUTE, HOUR] = [60_000, 3_600_000]
-const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/background-jobs.md'), 'utf8'))
+const blocks = readBlocks(readFileSync(join(root, 'docs/essentials/jobs.md'), 'utf8'))
 
 function saveFiles() {
   const folder = tempFolder('jobs')

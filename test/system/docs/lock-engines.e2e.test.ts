@@ -1,4 +1,4 @@
-/** Runs the tab of each engine in docs/how-to/locks.md, and an election on etcd. */
+/** Runs the tab of each engine in docs/locks-and-ids/locks.md, and an election on etcd. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,12 +8,14 @@ import { tempFolder } from '#support/files'
 import { describeWith, etcdServer, redisServer, zookeeperServer } from '#support/servers'
 import { readBlocks } from './blocks.ts'
 
-const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/locks.md'), 'utf8'))
+const blocks = readBlocks(readFileSync(join(root, 'docs/locks-and-ids/locks.md'), 'utf8'))
 const tabOf = (engine: string) => blocks.find(({ text }) => text.includes(`'holdfast/${engine}'`))?.text ?? ''
 
 function outputOf(program: string, packages: string[], env: Record<string, string>): string[] {
   using folder = tempFolder('lock-engines')
   linkPackages(folder.path, ...packages)
+  writeFileSync(folder.file('package.json'), '{ "type": "module" }')
+  writeFileSync(folder.file('app.ts'), blocks.find(({ text }) => text.startsWith('// app.ts'))?.text ?? '')
   writeFileSync(folder.file('main.mts'), program)
   const run = spawnSync(process.execPath, ['main.mts'], {
     cwd: folder.path,

@@ -7,6 +7,8 @@ import { postgres } from '#support/store-engines'
 import { failpointNames } from '../../../src/core/diagnostics/failpoint-names.ts'
 import { migrations } from '../../../src/migrations/index.ts'
 import { printMigrations } from '../../../src/store/migrations/print-migrations.ts'
+import { readBlocks } from './blocks.ts'
+import { EXCERPTS } from './excerpts.ts'
 
 const root = fileURLToPath(new URL('../../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')
@@ -38,7 +40,7 @@ it('errors.md lists each error code once, including codes outside the error tabl
     ])
     .map(([, ours, cli]) => (ours ?? cli) as string)
   expect(codes.length).toBeGreaterThan(20)
-  const listed = [...page('reference/errors.md').matchAll(/^\| `([A-Z_]+)` \|/gm)].map(([, code]) => code)
+  const listed = [...page('failures/errors.md').matchAll(/^\| `([A-Z_]+)` \|/gm)].map(([, code]) => code)
   expect(listed).toEqual([...new Set(listed)])
   expect(listed).toEqual(expect.arrayContaining([...new Set(codes)]))
 })
@@ -53,7 +55,7 @@ it('failpointNames lists each failpoint exactly once', () => {
   expect([...failpointNames].sort()).toEqual([...new Set(names)].sort())
 })
 
-it.each(['reference/tables.md', 'how-to/retire-holdfast.md'])('%s names every table', (name) => {
+it.each(['reference/tables.md', 'production/uninstall.md'])('%s names every table', (name) => {
   const text = page(name).replace(/drop (function|sequence) [^;]*;/g, '') // sql.db.test.ts checks these
   const named = new Set(text.match(/\bholdfast_[a-z_]*[a-z]\b/g))
   const onlyOnSqlite = 'holdfast_replica_epoch'
@@ -76,8 +78,30 @@ it('README.md states the correct number of tables', () => {
 
 // scripts/check-docs.mjs checks that each link still finds its test.
 it('guarantees.md links each promise to a test', () => {
-  const promises = page('explanation/guarantees.md')
+  const promises = page('get-started/guarantees.md')
     .replace(/^## Durability.*?(?=^## )|^\*\*Not guaranteed:.*?\n\n/gms, '')
     .match(/^- (?!\*Limit).*(\n {2}.*)*/gm)
   expect(promises?.filter((promise) => !/\[test\]\(\S+#:~:text=/.test(promise))).toEqual([])
+})
+
+/** The tests of these pages find the programs by the text before them, or by what they import. */
+const RUN_WITHOUT_FILE_NAMES = [
+  'essentials/jobs',
+  'essentials/transactions',
+  'get-started/first-outbox',
+  'get-started/order-event-saga',
+  'locks-and-ids/locks',
+  'services/replicas',
+  'services/two-phase-tutorial',
+  'testing/first-race',
+]
+
+it('each complete program of the manual has a file name for followGuide, or is in excerpts.ts', () => {
+  const unrun = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
+    .flatMap((file) => /^(?!design|contributing|scaling)(.+\/.+)\.md$/.exec(file)?.[1] ?? [])
+    .filter((name) => !RUN_WITHOUT_FILE_NAMES.includes(name))
+    .flatMap((name) => readBlocks(page(`${name}.md`)).map((block) => ({ name, ...block })))
+    .filter(({ info, text }) => /^[jt]s$/.test(info) && !/^\/\/ [\w.-]+\.\w+\n/.test(text))
+    .filter(({ name, text }) => !EXCERPTS.some((one) => one.page === name && text.includes(one.block)))
+  expect(unrun).toEqual([])
 })

@@ -1,5 +1,5 @@
 /**
- * Runs the steps of docs/tutorial/first-race.md. To save time, it uses the existing test server. A command in
+ * Runs the steps of docs/testing/first-race.md. To save time, it uses the existing test server. A command in
  * a block marked `sh finds` must exit with status 1, and a `text` block is the beginning of its output.
  */
 
@@ -14,7 +14,7 @@ import { readBlocks } from './blocks.ts'
 import { expectedLine } from './follow-guide.ts'
 
 it('leads from an empty folder to a race that is found and fixed', async () => {
-  const [page = ''] = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8').split('## Use it in')
+  const [page = ''] = readFileSync(join(root, 'docs/testing/first-race.md'), 'utf8').split('## Use it in')
   await using database = await freshDatabase()
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')

@@ -17,7 +17,7 @@ import { until } from '#support/wait'
 import { type Block, readBlocks } from './blocks.ts'
 
 const [port] = await freePorts(1)
-const blocks = ['README.md', 'docs/tutorial/order-event-saga.md'].flatMap((page) =>
+const blocks = ['README.md', 'docs/get-started/order-event-saga.md'].flatMap((page) =>
   readBlocks(readFileSync(join(root, page), 'utf8').replaceAll('4000', String(port))),
 )
 
@@ -124,7 +124,7 @@ it('follows the README from the installation to a start without development pack
 
 it('installs the Python package from the same Git URL', () => {
   using folder = tempFolder('pip')
-  const page = readFileSync(join(root, 'docs/tutorial/install.md'), 'utf8')
+  const page = readFileSync(join(root, 'docs/get-started/install.md'), 'utf8')
   env.HOLDFAST = checkout.path
   run(readBlocks(page).find(({ info }) => info === 'sh pip')?.text ?? 'false', folder.path)
   run('.venv/bin/python -I -c "import holdfast_client.thrift"', folder.path)

@@ -1,4 +1,4 @@
-/** Follows docs/how-to/replicas.md in an empty folder. */
+/** Follows docs/services/replicas.md in an empty folder. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,7 +18,7 @@ function outputOf(file: string, program: string, command: string): string {
 }
 
 it('leads two shops through a conflict to the report of their head office', () => {
-  const page = readFileSync(join(root, 'docs/how-to/replicas.md'), 'utf8')
+  const page = readFileSync(join(root, 'docs/services/replicas.md'), 'utf8')
   const [program, command, output] = readBlocks(page) as [Block, Block, Block]
   expect(outputOf('shops.mjs', program.text, command.text)).toBe(`${output.text}\n`)
 })

@@ -1,12 +1,15 @@
-/** Runs the SQL blocks of permissions.md and retire-holdfast.md. */
+/** Runs the SQL blocks of the manual that no guide runs. */
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { sql } from 'holdfast'
+import { createIdGenerator } from 'holdfast/id'
 import pg from 'pg'
 import { expect, it } from 'vitest'
+import { z } from 'zod'
 import { tempFolder } from '#support/files'
+import { freshHoldfast } from '#support/fresh-holdfast'
 import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
 import { twoPhaseOn } from '#support/on-store'
 import { freshDatabase, freshPool } from '#support/postgres'
@@ -105,13 +108,13 @@ it('the grants in permissions.md are enough for everything except migrate', asyn
   }
 })
 
-it('retire-holdfast.md leaves nothing behind on PostgreSQL', async () => {
+it('uninstall.md leaves nothing behind on PostgreSQL', async () => {
   await using database = await freshDatabase()
   await holdfast(['migrate', '--store', database.url])
   const client = new pg.Client({ connectionString: database.url })
   await client.connect()
   try {
-    await client.query(sqlOf('how-to/retire-holdfast.md')[0] as string)
+    await client.query(sqlOf('production/uninstall.md')[0] as string)
     const { rows } = await client.query("select relname from pg_class where relname like '%holdfast%'")
     expect(rows).toEqual([])
   } finally {
@@ -119,10 +122,10 @@ it('retire-holdfast.md leaves nothing behind on PostgreSQL', async () => {
   }
 })
 
-it('retire-holdfast.md leaves nothing behind in a shared schema', async () => {
+it('uninstall.md leaves nothing behind in a shared schema', async () => {
   await using database = await freshPool()
   expect((await holdfast(['migrate', '--store', database.url, '--schema', 'public'])).code).toBe(0)
-  for (const block of sqlOf('how-to/retire-holdfast.md').slice(1)) await database.pool.query(block)
+  for (const block of sqlOf('production/uninstall.md').slice(1)) await database.pool.query(block)
   const { rows } = await database.pool.query(
     `select relname from pg_class where relname like '%holdfast%'
     union select proname from pg_proc where proname like '%holdfast%'`,
@@ -130,12 +133,30 @@ it('retire-holdfast.md leaves nothing behind in a shared schema', async () => {
   expect(rows).toEqual([])
 })
 
-it('retire-holdfast.md leaves nothing behind on SQLite', async () => {
+it('uninstall.md leaves nothing behind on SQLite', async () => {
   using folder = tempFolder('retire')
   const path = folder.file('shop.db')
   await holdfast(['migrate', '--store', `sqlite:${path}`])
   const db = openSqlite(path)
-  db.exec(sqlOf('how-to/retire-holdfast.md')[1] as string)
+  db.exec(sqlOf('production/uninstall.md')[1] as string)
   expect(db.prepare("select name from sqlite_master where name like '%holdfast%'").all()).toEqual([])
   db.close()
+})
+
+it('wrong-clocks.md restarts the delay of an event that was published in the future', async () => {
+  await using fresh = await freshHoldfast('postgres')
+  const topic = fresh.hf.topic('t', { events: { due: z.number() }, key: String })
+  await topic.publish(fresh.hf, 'due', 1, { delayMs: 60_000 })
+  await fresh.query(String(sqlOf('failures/wrong-clocks.md')[0]).replaceAll(':now', '1000'))
+  const rows = await fresh.query('select cast(due_at_ms as integer) from holdfast.holdfast_outbox_later')
+  expect(rows).toEqual([{ due_at_ms: expect.toSatisfy((ms: number) => ms > 1_000 && ms < 120_000) }])
+})
+
+it('ids.md reads the stored key', async () => {
+  await using fresh = await freshHoldfast('postgres')
+  await using ids = createIdGenerator(fresh.hf)
+  await ids.next()
+  expect(await fresh.query(String(sqlOf('locks-and-ids/ids.md')[0]))).toEqual([
+    { permutation_key: expect.any(String) },
+  ])
 })

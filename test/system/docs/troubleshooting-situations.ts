@@ -1,4 +1,4 @@
-/** Produces the situation behind each entry of docs/how-to/troubleshooting.md. */
+/** Produces the situation behind each entry of docs/failures/troubleshooting.md. */
 import { randomUUID } from 'node:crypto'
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
 /**
- * Produces each situation of docs/how-to/troubleshooting.md, runs the page's commands, and compares their output.
+ * Produces each situation of docs/failures/troubleshooting.md, runs the page's commands, and compares their output.
  * The backlog takes up to two minutes, because workers count it once a minute.
  * @module-tag slow
  */
@@ -18,7 +18,7 @@ import { readBlocks } from './blocks.ts'
 import { NPX } from './follow-guide.ts'
 import { SITUATIONS, type Situation } from './troubleshooting-situations.ts'
 
-const entries = readFileSync(join(root, 'docs/how-to/troubleshooting.md'), 'utf8')
+const entries = readFileSync(join(root, 'docs/failures/troubleshooting.md'), 'utf8')
   .split(/^## /m)
   .slice(1)
   .map((entry) => [entry.slice(0, entry.indexOf('\n')), readBlocks(entry)] as const)

@@ -1,5 +1,5 @@
 /**
- * Follows docs/tutorial/first-outbox.md: saves each file, runs each command, and checks the output.
+ * Follows docs/get-started/first-outbox.md: saves each file, runs each command, and checks the output.
  * A word after `sh` in the opening fence controls how a block runs:
  * - `background`: the command keeps running.
  * - `fails`: the command must fail.
@@ -17,7 +17,7 @@ import { freshDatabase } from '#support/postgres'
 import { until } from '#support/wait'
 import { readBlocks } from './blocks.ts'
 
-const page = readFileSync(join(root, 'docs/tutorial/first-outbox.md'), 'utf8')
+const page = readFileSync(join(root, 'docs/get-started/first-outbox.md'), 'utf8')
 const POSTGRES = 'postgres://postgres:postgres@127.0.0.1:54329/postgres'
 
 interface Running {

@@ -1,4 +1,4 @@
-/** Follows docs/tutorial/two-phase.md in an empty folder, on the test's own server. */
+/** Follows docs/services/two-phase-tutorial.md in an empty folder, on the test's own server. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ it('leads from an empty folder to a recovered transaction', async () => {
   await using orders = await freshDatabase()
   await using payments = await freshDatabase()
   const folder = tempFolder('two-phase-tutorial')
-  const page = readFileSync(join(root, 'docs/tutorial/two-phase.md'), 'utf8')
+  const page = readFileSync(join(root, 'docs/services/two-phase-tutorial.md'), 'utf8')
     .replaceAll('npx holdfast', 'node node_modules/holdfast/dist/cli/main.js')
     .replaceAll(`${SERVER}/orders`, orders.url)
     .replaceAll(`${SERVER}/payments`, payments.url)

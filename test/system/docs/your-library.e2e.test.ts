@@ -1,4 +1,4 @@
-/** Runs each tab of docs/how-to/your-library.md whose library is installed here. */
+/** Runs each tab of docs/essentials/transactions.md whose library is installed here. prisma-tabs.e2e.test.ts runs the others. */
 import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
-const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/your-library.md'), 'utf8'))
+const blocks = readBlocks(readFileSync(join(root, 'docs/essentials/transactions.md'), 'utf8'))
 
 it.each([
   ['drizzle', 'drizzle-orm'],

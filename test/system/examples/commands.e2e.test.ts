@@ -69,5 +69,5 @@ it('microservices: ships one order, refunds one, and completes one after an outa
     'order-3  retrying',
     'order-3 is shipped',
   ])
-  expectToReadNext(stdout, 'docs/tutorial/microservices.md')
+  expectToReadNext(stdout, 'docs/services/saga-tutorial.md')
 })

@@ -58,7 +58,7 @@ it('the studio serves its shop until Ctrl-C', { timeout: 3 * LONG_TEST_MS }, asy
     what: 'the studio',
     deadlineMs: 2 * LONG_TEST_MS,
   })
-  expectToReadNext(output, 'scripts/studio/busy-jobs.ts')
+  expectToReadNext(output, 'examples/studio/busy-jobs.ts')
   expect((await fetch(/http:\S+/.exec(output)?.[0] ?? '')).status).toBe(200)
   studio.kill('SIGINT')
   expect(await exited).toEqual([0, null])
