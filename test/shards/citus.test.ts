@@ -343,7 +343,7 @@ it.each([
   ['the coordinator', url],
   ['a worker', first.url],
 ])('runs the transfer of the guide in a store on %s', async (_, at) => {
-  const blocks = readBlocks(readFileSync('docs/how-to/scaling/citus.md', 'utf8'))
+  const blocks = readBlocks(readFileSync('docs/scaling/citus.md', 'utf8'))
   await query(url, blocks.find(({ text }) => text.startsWith('create table account'))?.text ?? '')
   onTestFinished(async () => {
     await query(url, 'drop table account')

@@ -9,8 +9,8 @@ import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { describeWith, etcdServer } from '#support/servers'
 import { until } from '#support/wait'
-import { Cluster, isPatroniInstalled } from '../../scripts/soak/cluster.ts'
 import { failpoints } from '../../src/api/testing/index.ts'
+import { Cluster, isPatroniInstalled } from '../soak/cluster.ts'
 import { openShop } from './shop.ts'
 
 type Shop = ReturnType<typeof openShop>

@@ -39,7 +39,7 @@ export async function createLogin(urls: readonly string[], schema = 'holdfast') 
 export async function createTenant(urls: readonly string[], login: string): Promise<string> {
   const tenant = `"Tenant ${randomBytes(6).toString('hex')}"`
   await runAt(urls[0] as string, `create role ${tenant}; grant ${tenant} to ${login}`)
-  const grants = grantsOn('how-to/tenants.md').replaceAll('app_tenant', tenant)
+  const grants = grantsOn('your-stack/tenants.md').replaceAll('app_tenant', tenant)
   for (const url of urls) await runAt(url, `${grants} grant all on all tables in schema public to ${tenant}`)
   return tenant
 }

@@ -72,7 +72,9 @@ describe.each(inThisRun(storeKinds))('a deploy that changes an input schema, on 
       expect(seen).toEqual(expect.arrayContaining([1, 2, 3, 4].map((cents) => ({ cents, quantity: 1 }))))
 
       await old.job.start(old.hf, { cents: 5 }, { totalTimeoutMs: 1_000, delayMs: HOUR })
-      await advance(version(NEW).worker, 2 * HOUR)
+      const deployed = version(NEW)
+      await advance(deployed.hf.worker([]), 2 * HOUR)
+      await deployed.worker.drain()
       expect(seen.slice(4)).toEqual([{ failed: { cents: 5, quantity: 1 } }])
     })
 

@@ -151,6 +151,21 @@ describe.each(WORLDS)(
         await until(async () => !(await overdue.signal('paid')))
       })
 
+      it('is not logged if its receive has lost a race', async () => {
+        const { handle, worker, warningsWith } = await begin(async (s) => {
+          await s.race('payment', {
+            transfer: (branch) => branch.receive('paid'),
+            card: (branch) => branch.step('charge', () => {}),
+          })
+          await s.receive('shipped')
+        })
+        for (const name of ['paid', 'payed', 'shipped']) await handle.signal(name)
+        await worker.drain()
+        expect(warningsWith('without receiving a signal')).toEqual([
+          expect.stringContaining('"signal":"payed"'),
+        ])
+      })
+
       it('is logged if the saga finishes without receiving it', async () => {
         const { handle, worker, warningsWith } = await begin((s) => s.receive('paid'))
         await handle.signal('payed')

@@ -122,7 +122,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer', () => {
   describe("with the guide's settings for the role", () => {
     it('ends the abandoned sessions behind a lock, but not one that waits for the standby', async (test) => {
       const shop = await startShop(test)
-      const guide = readFileSync(join(root, 'docs/how-to/deploy-and-migrate.md'), 'utf8')
+      const guide = readFileSync(join(root, 'docs/production/deploy-and-migrate.md'), 'utf8')
       for (const [setting] of guide.matchAll(/alter role shop set [^`]+/g)) await shop.operator(setting)
       const hf = holdfast(await startPooler(shop.url), { log: silentLog })
       test.onTestFinished(() => hf.close())

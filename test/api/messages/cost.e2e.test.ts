@@ -1,4 +1,5 @@
 /** Counts statements. A busy machine makes the waits in these tests longer, which only lowers the rates. */
+import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
 import { pgbouncerServer } from '#support/pgbouncer'
 import { describeWith } from '#support/servers'
@@ -57,6 +58,39 @@ it('needs two round trips for a handler with one statement, and scans no table a
     (await reader.transaction((tx) => tx.query(read))).find(({ deleted }) => deleted === 1_040),
   )
   expect(stats.scanned).toBeLessThan(2_000)
+})
+
+it('retries each dead letter without reading the index entries of the others', async () => {
+  const { hf, orders, url } = await freshShop('postgres')
+  let isFixed = false
+  let handled = 0
+  function placed(): void {
+    if (!isFixed) throw Object.assign(new Error('a bug'), { final: true })
+    handled++
+  }
+  const worker = hf.worker([orders.consumer('c', { placed })])
+  await orders.publishMany(
+    hf,
+    range(300).map((n) => ({ type: 'placed', data: { id: `k${n}`, n } })),
+  )
+  await worker.drain()
+  // The statistics then say that no retry is requested.
+  const table = 'holdfast.holdfast_dead_letter'
+  await hf.transaction((tx) =>
+    tx.execute(`analyze ${table}; alter table ${table} set (autovacuum_enabled = off)`),
+  )
+  await createAdmin(hf).run({ action: 'dead-letters.retry', filter: { all: true } }, { actor: 'operator' })
+  isFixed = true
+  await worker.drain()
+  await hf.close()
+  const reader = openShop(url).hf
+  const read = `select n_tup_del::int as deleted, (select sum(idx_tup_read)::int from pg_stat_user_indexes as i where i.relid = t.relid) as entries
+    from pg_stat_user_tables as t where relname = 'holdfast_dead_letter'`
+  const stats = await until(async () =>
+    (await reader.transaction((tx) => tx.query(read))).find(({ deleted }) => deleted === 300),
+  )
+  expect(handled).toBe(300)
+  expect(stats.entries).toBeLessThan(50 * 300)
 })
 
 it('wakes the workers of other processes without polls, even after the listener was disconnected', async () => {

@@ -25,7 +25,7 @@ it("writes and reads the records of each format in the guide's examples", async 
     broker: () => directBroker({ handle: (_, { record }) => sent.push(record) }),
   })
   const root = new URL('../../../', import.meta.url)
-  const blocks = readBlocks(readFileSync(new URL('docs/reference/shared-brokers.md', root), 'utf8'))
+  const blocks = readBlocks(readFileSync(new URL('docs/services/shared-brokers.md', root), 'utf8'))
   const code = blocks.filter(({ info }) => info === 'ts fragment').map(({ text }) => text)
   const file = new URL(`.cache/formats-${process.pid}.ts`, root)
   mkdirSync(new URL('.', file), { recursive: true })

@@ -18,15 +18,13 @@ import { freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
-import { INTERNALS, type Internals } from '../../../src/api/internals.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { after } from '../../../src/core/time/timer.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { backgroundGroup } from '../../../src/primitives/worker/group.ts'
 import type { Store } from '../../../src/store/store.ts'
-
 import { freshShop } from '../../api/messages/shop.ts'
-import { saga, sagaRunner } from '../../work/engine.ts'
+import type { Hf } from '../../work/stores.ts'
 
 class Reader extends MetricReader {
   protected async onShutdown() {}
@@ -48,15 +46,17 @@ afterAll(() => {
   for (const part of [pgInstrumentation, api.context, api.propagation, api.trace, api.metrics]) part.disable()
 })
 
+let hf: Hf
 let store: Store
 let database: string
 
 beforeEach(async () => {
   const db = await freshStore('postgres')
+  hf = db.hf
   store = db.store
   database = new URL(db.at).pathname.slice(1)
   const instrumentation = instrument(api, {
-    holdfast: { [INTERNALS]: { store } as Internals },
+    holdfast: hf,
     timeoutMs: 120_000,
   })
   exporter.reset()
@@ -89,9 +89,9 @@ function inSpan<T>(name: string, run: () => Promise<T>): Promise<T> {
   return api.trace.getTracer('test').startActiveSpan(name, (span) => run().finally(() => span.end()))
 }
 
-function publish(headers: Record<string, string> = {}) {
+function publish(headers: Record<string, string> = {}, outbox = createOutbox(store)) {
   return inSpan('request', () =>
-    store.transaction((tx) => createOutbox(store).publish(tx, { topic: 't', payload: 1, headers })),
+    store.transaction((tx) => outbox.publish(tx, { topic: 't', payload: 1, headers })),
   )
 }
 
@@ -100,11 +100,13 @@ const CREATED = 'request > holdfast transaction > create t'
 it('traces application work but not polling, even if the background tasks were started during a traced request', async () => {
   await using broker = storeQueue(store, { partitions: 2 })
   await using locks = locksOn(store)
-  const trip = saga('trip', (s) => s.transaction('book', (tx) => tx.execute('select 2')))
+  const outbox = createOutbox(store, { name: 'own' }) // the worker would move the messages of the default outbox
+  const trip = hf.saga('trip', (s) => s.transaction('book', (tx) => tx.execute('select 2')))
   await using parts = await inSpan('starter', async () => {
     await locks.acquire('held', { ttlMs: 3_000 })
+    await hf.worker([trip]).start()
     return backgroundGroup({
-      relay: createOutbox(store).relay({ broker }),
+      relay: outbox.relay({ broker }),
       consumer: startConsumer(store, {
         broker,
         topic: 't',
@@ -115,7 +117,6 @@ it('traces application work but not polling, even if the background tasks were s
           await tx.query('select 1')
         },
       }),
-      runner: sagaRunner(store, { sagas: [trip] }),
       candidate: campaign(locks, 'e', ({ signal }) => aborted(signal), { ttlMs: 3_000 }),
     })
   })
@@ -128,8 +129,8 @@ it('traces application work but not polling, even if the background tasks were s
   await idle()
   expect(spans().map(labelOf)).toEqual(['holdfast lock', 'starter'])
 
-  await publish()
-  await inSpan('request', () => trip.run(store, undefined))
+  await publish({}, outbox)
+  await inSpan('request', () => trip.run(undefined))
   expect(await pathTo('send t')).toBe(`${CREATED} > send t`)
   expect(await pathTo('select 1')).toBe(`${CREATED} > process t > holdfast transaction > select 1`)
   expect(await pathTo('select 2')).toBe('request > saga trip book do > holdfast transaction > select 2')

@@ -6,7 +6,7 @@ import { freshStore, storeKinds } from '#support/stores'
 import { tcpProxy } from '#support/tcp-proxy'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
-import { saga, sagaRunner } from '../../work/engine.ts'
+import { startWorker } from '../../work/stores.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
 
@@ -19,15 +19,15 @@ function parse(text: string): Record<string, number> {
 describe.each(storeKinds)('metrics on %s', (kind) => {
   it('reports messages, sagas and locks', async () => {
     await using db = await freshStore(kind)
-    const { store } = db
+    const { hf, store } = db
     using metrics = createMetrics(hfOn(store), FRESH)
     const read = async () => parse(await metrics())
     const outbox = createOutbox(store)
     for (const payload of ['good', 'bad'])
       await store.transaction((tx) => outbox.publish(tx, { topic: 't', payload }))
     await store.execute('update holdfast_outbox set published_at_ms = published_at_ms - 61000')
-    const trip = saga('trip', (s) => s.step('book', () => 1))
-    await trip.start(store, undefined)
+    const trip = hf.saga('trip', (s) => s.step('book', () => 1))
+    await trip.start(hf, undefined)
     const before = await read()
     expect(before).toMatchObject({
       store_up: 1,
@@ -39,7 +39,6 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     await using broker = storeQueue(store, { partitions: 2 })
     await broker.declare({ topic: 't', group: 'absent' })
     await using _relay = outbox.relay({ broker })
-    await using _runner = sagaRunner(store, { sagas: [trip] })
     await using _consumer = startConsumer(store, {
       broker,
       topic: 't',
@@ -49,6 +48,9 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
         if (payload === 'bad') throw new Error('bad')
       },
     })
+    // A worker would move the messages a second time if they were still in the outbox.
+    await expect.poll(() => outbox.stats()).toMatchObject({ backlog: 0 })
+    await using _worker = await startWorker(hf, [trip])
     await using locks = locksOn(store)
     await locks.acquire('a', { ttlMs: 120_000 })
     await locks.tryAcquire('a')
@@ -89,7 +91,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
   it('reports a stuck saga even if queued sagas reach maxRows and another query fails', async () => {
     await using db = await freshStore(kind)
     using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxRows: 2 })
-    for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
+    for (const id of 'abcd') await db.hf.saga('s', async () => {}).start(db.hf, undefined, { id })
     await db.store.execute("update holdfast_work set phase = 'stuck' where id = 'd'")
     await db.store.execute('drop table holdfast_outbox')
     expect(parse(await metrics())).toMatchObject({
@@ -124,7 +126,7 @@ it('returns counters but no stale gauges while the database is unresponsive or d
   })
   await using locks = locksOn(db.store)
   await locks.acquire('a')
-  await saga('s', async () => {}).start(db.store, undefined)
+  await db.hf.saga('s', async () => {}).start(db.hf, undefined)
   await expect.poll(metrics).toContain('holdfast_work{')
   proxy.blackHole()
   const silent = await metrics()

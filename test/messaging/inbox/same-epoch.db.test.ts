@@ -7,7 +7,7 @@ import { deferred } from '../../../src/core/time/deferred.ts'
 
 it("rejects a handler's commit if its lease has a new owner with the same epoch", async () => {
   await using db = await freshHoldfast('postgres', { log: silentLog })
-  const outside = new pg.Pool({ connectionString: db.url })
+  const outside = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   await using _outside = { [Symbol.asyncDispose]: () => outside.end() }
   await db.query('create table handled (id integer)')
   const orders = db.hf.topic('orders', { events: { placed: v.number() }, key: String })

@@ -13,16 +13,17 @@ import { tcpProxy } from '#support/tcp-proxy'
 import { until } from '#support/wait'
 import { createReplica } from '../../../src/api/replica.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
-import type { Logger } from '../../../src/core/diagnostics/log.ts'
+import { type Logger, toLog } from '../../../src/core/diagnostics/log.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { migrations } from '../../../src/migrations/index.ts'
 import type { Background } from '../../../src/primitives/worker/background.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
+import { WorkRunner } from '../../../src/work/runner/runner.ts'
+import { WorkRunnerSchema } from '../../../src/work/runner/runner-options.ts'
 import { keepLeases } from '../../contracts/base/keepers.ts'
 
 import { COLLECTIONS, MEMBERS } from '../../replication/replica/world.ts'
-import { saga, sagaRunner } from '../../work/engine.ts'
 
 interface Shared {
   readonly log: Logger
@@ -41,7 +42,17 @@ const PARTS: Record<string, Create> = {
       handler: nothing,
       ...shared,
     }),
-  'saga runner': (store, { log }) => sagaRunner(store, { sagas: [saga('s', nothing)], log }),
+  'saga runner': (store, { log }) => {
+    const definitions = [{ name: 's', kind: 'saga', options: {}, isLimited: false, code: nothing } as const]
+    const runner = new WorkRunner(store, {
+      ...v.parse(WorkRunnerSchema, {}),
+      definitions,
+      schedules: [],
+      log: toLog(log),
+    })
+    runner.start()
+    return runner
+  },
   'lease keeper': (store, shared) =>
     keepLeases(store, { scope: 's', names: ['0'], onGained: nothing, ...shared }),
   candidate: (store, { log }) =>

@@ -115,6 +115,7 @@ const SUBJECTS: readonly Subject[] = [
       topic: [must('t'), required(TOPIC)],
       saga: [must('s'), FN, options()],
       job: [must('j'), FN, options()],
+      batchJob: [must('b'), FN, options()],
       cron: [must('c'), must('@daily'), FN, options()],
       transaction: [FN, options()],
       once: [required({ scope: 's', idempotencyKey: 'k' }, 'input'), FN, options()],
@@ -282,10 +283,9 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       ...LOCK_ROWS,
       ...Object.fromEntries(
-        ['end', 'renewed', 'renewalFailed', 'onDue', 'onFreed', 'onEnded', 'lostError'].map((name) => [
-          name,
-          INSIDE,
-        ]),
+        ['end', 'renewed', 'renewalFailed', 'onDue', 'onFreed', 'onEnded', 'lostError']
+          .concat('confirm', 'keep', 'stopKeeping')
+          .map((name) => [name, INSIDE]),
       ),
     },
   },

@@ -23,7 +23,7 @@ beforeAll(async () => {
   await install('nextjs', await pack(tempFolder('package').path))
 })
 
-const guide = readBlocks(readFileSync(join(root, 'docs/how-to/nextjs.md'), 'utf8'))
+const guide = readBlocks(readFileSync(join(root, 'docs/your-stack/nextjs.md'), 'utf8'))
 
 it('has the files that the guide shows', () => {
   const blocks = guide.filter(({ info, file }) => info.startsWith('ts') && file !== 'lib/db.ts') // the example has no Prisma

@@ -53,7 +53,16 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
     },
     { deadLetterPollIntervalMs: 50 },
   )
+  const remind = hf.job('remind', (_: number) => {}, {
+    key: String,
+    ratePerKey: { limit: 1, perMs: 86_400_000 },
+  })
+  await remind.startMany(
+    hf,
+    Array.from({ length: 250 }, (_, n) => ({ input: n % 10 })),
+  )
   const others = [
+    remind,
     hf.cron('yearly', DISTANT_CRON, () => {}),
     defineLeader(hf, 'importer', ({ signal }) => aborted(signal)),
   ]
@@ -66,6 +75,7 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
   await until(
     () =>
       isHandled &&
+      run.mock.calls.some(([{ text }]) => text.includes('set is_ready = 2')) &&
       run.mock.calls.some(([{ text }]) => text.trimStart().startsWith('delete from "holdfast_work"')),
   )
   await worker.stop()

@@ -303,11 +303,34 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     },
     { retry: patient, retentionMs },
   )
+  /** The first webhook of each event waits for a retry, so that later ones could overtake it. */
+  const webhook = hf.job(
+    'webhook',
+    async ({ id }: { id: string; customer: string }, { attempt, transaction, signal }) => {
+      if (attempt === 1 && id.endsWith('-0')) throw new Error('the endpoint is busy')
+      await call({ subject: `webhook of ${id}`, step: 'send', fails: 'never' }, signal)
+      await transaction('sent', (tx) => note(tx, id, 'webhook'))
+    },
+    {
+      key: ({ customer }) => `endpoint of ${customer}`,
+      ordered: true,
+      retry: { ...patient, initialDelayMs: 1_500 },
+      retentionMs,
+    },
+  )
   /** It comes in backlogs, and is short enough to be prefetched. */
   const letter = hf.job(
     'letter',
     (id: string, job) => job.transaction('write', (tx) => note(tx, 'letters', id)),
     { retry: patient, retentionMs },
+  )
+  /** It is part of the same backlogs. */
+  const leaflet = hf.batchJob(
+    'leaflet',
+    async (tx, ids: readonly string[]) => {
+      for (const id of ids) await note(tx, 'letters', id)
+    },
+    { retry: patient, retentionMs, maxBatchSize: 20 },
   )
   const sagas = {
     checkout: hf.saga('checkout', runProgram, { retentionMs }),
@@ -342,7 +365,9 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       sagas.job,
       child,
       receipt,
+      webhook,
       letter,
+      leaflet,
       replies,
       consumer('billing', 'billing', retry),
       consumer(version.mailConsumer, 'mail', patient),
@@ -369,6 +394,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       await orders.publish(tx, 'placed', { id, customer, isPoison }, { id, delayMs })
       await sagas[order.saga].start(tx, order, { id, ...(totalTimeoutMs && { totalTimeoutMs }) })
       await receipt.start(tx, id)
+      await webhook.start(tx, { id, customer })
       await beforeCommit?.(tx)
       return id
     })
@@ -378,6 +404,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     encoder,
     encode,
     letter,
+    leaflet,
     sagas,
     participant,
     place,

@@ -1,4 +1,4 @@
-/** Judges a ledger by docs/explanation/guarantees.md. It does no I/O, and shares no code with the engines. */
+/** Judges a ledger by docs/get-started/guarantees.md. It does no I/O, and shares no code with the engines. */
 import { type Node, stepsOf } from '../../work/program.ts'
 import { MAX_ATTEMPTS, RECEIPT_STEPS } from './application.ts'
 import {
@@ -48,7 +48,7 @@ export function audit(outcome: Outcome): Violation[] {
     }),
     ...['mailing', 'sweep'].flatMap((name) => about(name, [...ticks(name, only(name))])),
     ...about('letters', [...letters(only('letters'))]),
-    ...overtakenEvents(outcome),
+    ...overtaken(outcome),
   ]
 }
 
@@ -71,7 +71,7 @@ function* letters({ ledger, effects }: Outcome): Generator<Finding> {
 }
 
 function* delivery(record: OrderRecord, { ledger, effects, deadLetters }: Outcome): Generator<Finding> {
-  for (const step of ['request', ...RECEIPT_STEPS, ...CONSUMERS]) {
+  for (const step of ['request', 'webhook', ...RECEIPT_STEPS, ...CONSUMERS]) {
     if (effects.some((e) => e.step === step) || (step === 'crm' && record.sentAtMs <= ledger.crmSinceMs))
       continue
     const actions = record.actions.flatMap((one) => (one.step?.includes(step) ? one.action : []))
@@ -231,17 +231,18 @@ function* ticks(name: string, { ledger, effects }: Outcome): Generator<Finding> 
 }
 
 /** Delayed events, retried dead letters and concurrent requests have no order. */
-function* overtakenEvents({ ledger, effects }: Outcome): Generator<Violation> {
+function* overtaken({ ledger, effects }: Outcome): Generator<Violation> {
   const latest = new Map<string, OrderRecord>()
   for (const { subject, step } of effects) {
     const record = ledger.orders.get(subject)
-    if (!CONSUMERS.includes(step) || !record?.acceptedAtMs) continue
-    if (record.order.delayMs > 0 || had(record, 'dead-letters.retry')) continue
+    const isJob = step === 'webhook'
+    if (!(isJob || CONSUMERS.includes(step)) || !record?.acceptedAtMs) continue
+    if (!isJob && (record.order.delayMs > 0 || had(record, 'dead-letters.retry'))) continue
     const key = `${step} ${record.order.customer}`
     const before = latest.get(key)
     if (before !== undefined && before.sentAtMs > record.acceptedAtMs)
       yield {
-        invariant: 'events of a key stay in order',
+        invariant: isJob ? 'ordered jobs of a key stay in order' : 'events of a key stay in order',
         subject,
         found: `"${step}" handled ${before.order.id} first`,
       }

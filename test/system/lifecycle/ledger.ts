@@ -40,6 +40,7 @@ export type Invariant =
   | 'accepted work takes effect'
   | 'an accepted action takes effect'
   | 'events of a key stay in order'
+  | 'ordered jobs of a key stay in order'
   | 'work ends without an operator'
   | 'no due saga waits beside a free slot'
   | 'a schedule runs only its ticks'

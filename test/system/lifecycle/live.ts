@@ -148,7 +148,12 @@ class Year {
       shop.hf,
       ids.map((id) => ({ id, input: id })),
     )
-    ledger.letters.push(...ids)
+    const leaflets = ids.map((id) => `leaflet-${id}`)
+    await shop.leaflet.startMany(
+      shop.hf,
+      leaflets.map((id) => ({ id, input: id })),
+    )
+    ledger.letters.push(...ids, ...leaflets)
     await sleep(300)
   }
 

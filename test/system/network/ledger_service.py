@@ -12,7 +12,7 @@ from thriftpy2.rpc import make_server
 
 URL, PORT, *SERVE = sys.argv[1:]
 
-# The settings of docs/explanation/network-failures.md.
+# The settings of docs/failures/network-failures.md.
 TIMEOUTS = {"connect_timeout": 10, "tcp_user_timeout": 15_000, "keepalives_idle": 10, "keepalives_interval": 5}
 pool = ConnectionPool(URL, kwargs=TIMEOUTS, open=True)
 service = Service("ledger", pool.connection, token=UNAUTHENTICATED)

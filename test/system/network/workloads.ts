@@ -42,7 +42,7 @@ const executeOwn: Execute = (tx, statement) => tx.execute(statement)
 
 const PG_CLIENT = { connectionTimeoutMillis: 10_000, keepAlive: true, keepAliveInitialDelayMillis: 30_000 }
 
-/** Returns the settings that docs/explanation/network-failures.md shows for a library that has its own pool. */
+/** Returns the settings that docs/failures/network-failures.md shows for a library that has its own pool. */
 function settingsOf(name: string, url: string): object | undefined {
   const pool = { min: 0, idleTimeoutMillis: 10_000 }
   return {

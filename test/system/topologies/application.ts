@@ -23,6 +23,8 @@ export const TABLES = [
   'timestamps',
   'events',
   'jobs',
+  'ordered',
+  'batches',
   'schedule',
   'sagas',
   'participant',
@@ -157,6 +159,16 @@ function define(deployment: Deployment, bank: Holdfast<Tx>, hf: Holdfast<Tx>, st
     { key: keyOf, concurrencyPerKey: 1 },
   )
 
+  const notify = hf.job(
+    'notify',
+    (item: Item, job) => job.transaction('append', (tx) => append(tx, 'ordered', item, 'sent')),
+    { key: keyOf, ordered: true },
+  )
+
+  const index = hf.batchJob('index', async (tx, items: readonly Item[]) => {
+    for (const item of items) await note(tx, 'batches', item, 'indexed')
+  })
+
   const tick = hf.cron('tick', '* * * * * *', (tx, at) =>
     note(tx, 'schedule', { customer: 0, id: (at.getTime() / 1_000) % 86_400 }, store),
   )
@@ -225,10 +237,10 @@ function define(deployment: Deployment, bank: Holdfast<Tx>, hf: Holdfast<Tx>, st
 
   return {
     ...{ note, place: shop.place, events, sync, delivery, credit, gift, locks, report, ids, number },
-    ...{ log, branch, replica },
+    ...{ notify, index, log, branch, replica },
     work: [
       ...shop.work,
-      ...[history, sync, tick, reserve, delivery, gift, report, leader, number],
+      ...[history, sync, notify, index, tick, reserve, delivery, gift, report, leader, number],
       ...[log.saga, log.both.recovery, branch.saga, replication],
     ],
   }

@@ -39,7 +39,7 @@ const CUSTOMERS = 8
 const REMINDER_MS = 5_000
 /** Item `id` belongs to the customer `id % CUSTOMERS`. */
 const itemsUpTo = (count: number): Item[] => range(0, count).map((id) => ({ id, customer: id % CUSTOMERS }))
-const [FEW, MANY] = [itemsUpTo(CUSTOMERS), itemsUpTo(3 * CUSTOMERS)]
+const [FEW, MANY, BACKLOG] = [itemsUpTo(CUSTOMERS), itemsUpTo(3 * CUSTOMERS), itemsUpTo(20 * CUSTOMERS)]
 const idsOf = (items: readonly { id: number }[]) => items.map(({ id }) => id).sort((a, b) => a - b)
 const positionOf = ({ id }: Item) => Math.floor(id / CUSTOMERS)
 const twice = <T>(call: () => Promise<T>) => [call(), call()]
@@ -180,6 +180,24 @@ export const CAPABILITIES: Readonly<Record<Table, Capability>> = {
       // Two jobs of a customer that overlapped would have counted the same number of earlier rows.
       expectDistinct(rows.map(({ id, updates }) => `${id % CUSTOMERS} ${updates}`))
     },
+  },
+
+  ordered: {
+    title: 'ordered jobs',
+    use: (scene) => inOrder(scene, MANY, ({ hf, notify }, item) => notify.start(hf, item)),
+    check: exactly(MANY.map((item) => `${item.id} sent ${positionOf(item)}`)),
+  },
+
+  batches: {
+    title: 'batch jobs',
+    use: (scene) =>
+      forEach(scene, FEW, ({ hf, index }, { customer }) =>
+        index.startMany(
+          hf,
+          BACKLOG.flatMap((input) => (input.customer === customer ? { input } : [])),
+        ),
+      ),
+    check: exactly(BACKLOG.map(({ id }) => `${id} indexed 0`)),
   },
 
   schedule: {

@@ -227,8 +227,19 @@ describe.each(Object.entries(PROXIES))('behind %s', (title, start) => {
       const outcomes = new Map<string, string>()
       while (!isKilled) {
         const what = randomUUID()
-        const failure = await failureOf(hf.transaction(async (tx) => note(tx, what), { timeoutMs: 5_000 }))
-        outcomes.set(what, failure?.outcome ?? (failure ? String(failure) : 'applied'))
+        // If the kill meets the statement instead of the commit, the caller may get the library's own error back.
+        let thrown: unknown
+        async function pay(tx: Foreign): Promise<void> {
+          try {
+            await note(tx, what)
+          } catch (error) {
+            thrown = error
+            throw error
+          }
+        }
+        const failure = await failureOf(hf.transaction(pay, { timeoutMs: 5_000 }))
+        const otherwise = failure === thrown ? 'not-applied' : String(failure)
+        outcomes.set(what, failure === undefined ? 'applied' : (failure.outcome ?? otherwise))
         confirmed += Number(failure === undefined)
       }
       return outcomes

@@ -165,6 +165,6 @@ function documentedExceptions(): string[][] {
 }
 
 function documentedSection(): string {
-  const page = readFileSync('docs/explanation/outgrowing-one-database.md', 'utf8')
+  const page = readFileSync('docs/scaling/sharding.md', 'utf8')
   return page.slice(page.indexOf('## What works where'))
 }

@@ -40,6 +40,15 @@ async function shareLock(database: Database, lockServer?: LockServer): Promise<v
   }
   await previous.release()
 
+  for (const [stalled, rival] of [
+    [previous, next],
+    [next, previous],
+  ] as const) {
+    await stalled.stall()
+    await rival.takeOver()
+    expect(await stalled.resume()).toBe('STALE_FENCE')
+  }
+
   await Promise.all(
     [previous, next].map(async (service) => {
       for (let turn = 0; turn < TURNS; turn++) await service.useLock(folder.path)

@@ -68,6 +68,8 @@ const countSale = (tx: OwnTransaction) =>
 
 let worker: Worker | undefined
 let held: ExclusiveLock | undefined
+let stalled: Promise<string>
+const resumed = Promise.withResolvers<void>()
 
 const operations = {
   /** Returns the file from which this process has loaded Holdfast. */
@@ -127,6 +129,28 @@ const operations = {
     return lock !== undefined
   },
   release: async () => void (await held?.release()),
+  /** Takes the lock, and begins a write that waits for `resume`. */
+  stall: () =>
+    new Promise<void>((resolve) => {
+      const write = async () => {
+        await hf.transaction((tx) => tx.query('select 1'))
+        resolve()
+        await resumed.promise
+        await hf.transaction((tx) => tx.query('select 1'))
+      }
+      stalled = locks.withLock(name, write).then(
+        () => 'committed',
+        ({ code }) => code,
+      )
+    }),
+  resume() {
+    resumed.resolve()
+    return stalled
+  },
+  async takeOver() {
+    await locks.forceRelease(name)
+    await locks.withLock(name, () => hf.transaction((tx) => tx.query('select 1')))
+  },
 
   countSale: async () => void (await hf.transaction(countSale)),
   sold: async () => Number(pnCounter.total((await replica.get('sold', 'soup')).value ?? pnCounter.empty)),

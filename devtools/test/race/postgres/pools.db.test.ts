@@ -8,7 +8,7 @@ it("finds a lost update on a second pool, even if Holdfast has configured the st
   await using db = await freshPool()
   await db.pool.query('create table counter (id int primary key, n int)')
   holdfast(db.pool)
-  const second = new pg.Pool({ connectionString: db.url })
+  const second = new pg.Pool({ connectionString: db.url }).on('error', () => {})
   async function increment(): Promise<void> {
     const { rows } = await second.query('select n from counter where id = 1')
     await second.query('update counter set n = $1 where id = 1', [rows[0].n + 1])

@@ -1,5 +1,5 @@
 /**
- * Follows "Restore one service" in docs/explanation/lost-commits.md.
+ * Follows "Restore one service" in docs/failures/lost-commits.md.
  * @module-tag slow
  */
 import { randomUUID } from 'node:crypto'

@@ -162,7 +162,7 @@ async function contentOf({ site }: Member): Promise<string> {
 
 const RUNS = casesOf(process.env.HOLDFAST_TEST_SHORT ? 1 : 4)
 
-it.for(Array.from({ length: RUNS }, (_, n) => SEED * 1_000 + n))(
+it.for(Array.from({ length: RUNS }, (_, n) => (SEED % 1_000_000) * 1_000 + n))(
   'members converge, bring no deleted record back, and log each write that loses, with seed %i',
   async (seed) => {
     const run = new Run(await openFleet('sqlite'), seed)

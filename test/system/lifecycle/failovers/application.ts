@@ -141,6 +141,15 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     },
     { key: (order) => order.key, concurrencyPerKey: (order) => (order.key === 'key-0' ? 3 : 1) },
   )
+  const webhook = hf.job(
+    'webhook',
+    async ({ id, key }: Pick<Order, 'id' | 'key'>, job) => {
+      await sleep(dice.below(50))
+      if (job.attempt === 1 && dice.chance(0.05)) throw new Error('try again')
+      await job.transaction('webhook', (tx) => write(tx, id, 'webhook', key))
+    },
+    { key: (order) => order.key, ordered: true, retry: { initialDelayMs: 1_000 } },
+  )
   const index = hf.job(
     'index',
     async ({ id, key, count }: Event, job) => {
@@ -153,6 +162,9 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
   const letter = hf.job('letter', (id: string, job) =>
     job.transaction('letter', (tx) => write(tx, id, 'letter')),
   )
+  const leaflet = hf.batchJob('leaflet', async (tx, subjects: readonly string[]) => {
+    for (const id of subjects) await write(tx, id, 'letter')
+  })
   const report = hf.job('report', (tick: Date, job) => {
     noteOutside(tick.toISOString(), 'tick', job.idempotencyKey)
     return job.transaction('tick', (tx) => write(tx, tick.toISOString(), 'tick'))
@@ -217,13 +229,30 @@ export function openShop({ seed, library, databaseUrl, participantPort }: Deploy
     follow,
     bill,
     keyed,
+    webhook,
     index,
     letter,
+    leaflet,
     report,
     reports,
     wrap,
     pack,
     checkout,
   ]
-  return { hf, ids, dice, pause, events, index, bill, keyed, letter, checkout, participant, work }
+  return {
+    hf,
+    ids,
+    dice,
+    pause,
+    events,
+    index,
+    bill,
+    keyed,
+    webhook,
+    letter,
+    leaflet,
+    checkout,
+    participant,
+    work,
+  }
 }

@@ -58,7 +58,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
     'accepted work takes effect',
     'a job of a backlog and its transaction disagree',
     `select coalesce(id, subject), state
-      from (select id, state from holdfast.holdfast_work where name = 'letter') as job
+      from (select id, state from holdfast.holdfast_work where name in ('letter', 'leaflet')) as job
       full join (select subject from effect where step = 'letter') as written on subject = id
       where state is distinct from 'completed' or subject is null`,
   ],
@@ -70,7 +70,7 @@ const CHECKS: readonly [Invariant, string, string][] = [
   [
     'accepted work takes effect',
     'an event was not handled',
-    `${lacks("count_of(subject, 'published') > 0", 'single placed', 'batch placed', 'event notice')}
+    `${lacks("count_of(subject, 'published') > 0", 'single placed', 'batch placed', 'event notice', 'webhook')}
       union ${lacks("count_of(subject, 'second') > 0", 'single billed', 'batch billed')}`,
   ],
   [
@@ -124,6 +124,14 @@ const CHECKS: readonly [Invariant, string, string][] = [
           over (partition by step, split_part(value, ' ', 1) order by number) as distance
         from effect where step in ('single placed', 'batch placed')
       ) as handled where distance <> 1`,
+  ],
+  [
+    'ordered jobs of a key stay in order',
+    'out of order',
+    `select subject, value from (
+        select *, value_of(subject, 'published')::int - row_number() over (partition by value order by number) as distance
+        from effect where step = 'webhook'
+      ) as sent where distance <> 0`,
   ],
 
   [

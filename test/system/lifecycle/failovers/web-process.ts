@@ -15,7 +15,7 @@ const ORDERS_PER_SECOND = 8
 const LETTERS = 200
 
 const deployment: Deployment = JSON.parse(process.argv[2] as string)
-const { hf, ids, dice, pause, events, index, bill, keyed, letter, checkout, participant } =
+const { hf, ids, dice, pause, events, index, bill, keyed, webhook, letter, leaflet, checkout, participant } =
   openShop(deployment)
 const kinds = { bill, keyed, checkout }
 type Kind = keyof typeof kinds
@@ -67,6 +67,10 @@ async function save(tx: Tx, { id, key, fails }: Omit<Order, 'placed'>, kind: Kin
       id,
     ])
   else await kinds[kind].start(tx, order, { id, delayMs: dice.pick([0, 0, dice.below(1_000)]) })
+  // It starts before the counter is locked, so only its place at the commit keeps it in order.
+  if (isFromSql)
+    await query(tx, "select holdfast.holdfast_start('webhook', $1::jsonb)", [JSON.stringify({ id, key })])
+  else await webhook.start(tx, { id, key })
   const { rows } = await query(
     tx,
     'insert into counter as c values ($1, 1) on conflict (key) do update set count = c.count + 1 returning count',
@@ -124,7 +128,10 @@ async function startMailing(): Promise<void> {
     id,
     input: id,
   }))
-  await request('mailing', mailing, (tx) => letter.startMany(tx, letters))
+  await request('mailing', mailing, async (tx) => {
+    await letter.startMany(tx, letters.slice(0, LETTERS / 2))
+    await leaflet.startMany(tx, letters.slice(LETTERS / 2))
+  })
 }
 
 async function repeat(work: () => Promise<void>, intervalMs: number): Promise<never> {
