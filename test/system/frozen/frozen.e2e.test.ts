@@ -9,6 +9,7 @@ import { freshPool } from '#support/postgres'
 import manifest from '../../../package.json' with { type: 'json' }
 import { holdfast as command } from '../../cli/run.ts'
 import { openClub } from './club.ts'
+import { openPost, stampsOf } from './post.ts'
 import { dumps, restore } from './restore.ts'
 import { DAY_MS, note, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
 
@@ -77,7 +78,7 @@ async function finishWork(dump: string, url: string): Promise<void> {
 
   const effects = (await shop.effects()).map(({ what }) => what)
   expect(effects).toContain('report')
-  expect(effects.filter((what) => what !== 'report' && !String(what).startsWith('club ')).sort()).toEqual(
+  expect(effects.filter((what) => what !== 'report' && !/^(club|post) /.test(String(what))).sort()).toEqual(
     [
       ...['given', 'request', 'index last', 'asking cook', 'cancelled cook', 'cancelled withdraw'],
       ...(hasTransfers ? TRANSFERRED : []).flatMap((id) => [`transfer ${id} credit`, `transfer ${id} debit`]),
@@ -102,6 +103,23 @@ async function finishWork(dump: string, url: string): Promise<void> {
   expect((await shop.replica.get('cart', 'ada')).values).toEqual(['curry'])
 
   if (!dump.startsWith('0.1.')) await finishClub(hf, JSON.parse(before.get('club member') as string))
+  if (!/^0\.[12]\./.test(dump)) await finishPost(hf)
+}
+
+async function finishPost(hf: Holdfast<OwnTransaction>): Promise<void> {
+  const sent: string[] = []
+  const { deliver, stamp, work } = openPost(hf, (letter) => void sent.push(letter))
+  await deliver.start(hf, 'e')
+  await stamp.startMany(hf, stampsOf(['2', '5', '6']))
+  await advance(hf.worker(work), 2 * DAY_MS)
+
+  expect(sent).toEqual(['b', 'c', 'd', 'e'])
+  const rows = await hf.transaction((tx) => tx.query("select what from effect where what like 'post %'"))
+  expect(rows.map(({ what }) => String(what).slice('post '.length)).sort()).toEqual([
+    ...[...'abcde'].map((letter) => `letter ${letter}`),
+    ...['ada 1', 'ada 2', 'bob 1', 'bob 2'].map((reminder) => `remind ${reminder}`),
+    ...[...'123456'].map((parcel) => `stamp ${parcel}`),
+  ])
 }
 
 async function finishClub(

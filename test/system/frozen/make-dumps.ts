@@ -17,6 +17,7 @@ import { until } from '#support/wait'
 import manifest from '../../../package.json' with { type: 'json' }
 import { migrations } from '../../../src/migrations/index.ts'
 import { fillClub } from './club.ts'
+import { fillPost } from './post.ts'
 import { pauseTransfers } from './prepared-branches.ts'
 import { DAY_MS, note, OPTIONS, openShop } from './shop.ts'
 
@@ -42,6 +43,7 @@ async function freeze(dialect: string, url: string, dump: () => string): Promise
 
   const member = await fillClub(hf)
   await hf.transaction((tx) => note(tx, 'club member', JSON.stringify(member)))
+  await fillPost(hf)
 
   await shop.request()
   for (const name of ['handled', 'dead', 'parked']) await shop.publish(name)
