@@ -12,6 +12,8 @@ import { query, type Tx } from '../application.ts'
 import { type Deployment, noteOutside, type Order, openShop, write } from './application.ts'
 
 const ORDERS_PER_SECOND = 8
+/** On a slow machine, more would wait so long for the pool that `result()` times out. */
+const UNSAVED_ORDERS_MAX = 24
 const LETTERS = 200
 
 const deployment: Deployment = JSON.parse(process.argv[2] as string)
@@ -82,12 +84,16 @@ async function save(tx: Tx, { id, key, fails }: Omit<Order, 'placed'>, kind: Kin
   await index.start(tx, event)
 }
 
+const unsavedOrders = new Set<string>()
+
 async function place(id: string): Promise<void> {
+  unsavedOrders.add(id)
   const kind = dice.pick(['bill', 'bill', 'checkout', 'checkout', 'checkout', 'keyed'])
   const order = { id, key: `key-${dice.below(6)}`, fails: dice.chance(0.4) }
   const isFromSql = dice.chance(0.25)
   const number = String(await patiently(() => ids.next()))
   await request('order', id, (tx) => write(tx, id, 'id', number).then(() => save(tx, order, kind, isFromSql)))
+  unsavedOrders.delete(id)
   if (kind === 'keyed') return
   if (kind === 'checkout') void approveLater(id)
   if (dice.chance(0.2)) void cancel(id, kind)
@@ -154,6 +160,6 @@ input.once('close', () => {
   isOpen = false
 })
 for (let number = 0; isOpen; number++) {
-  void place(`order-${number}`)
+  if (unsavedOrders.size < UNSAVED_ORDERS_MAX) void place(`order-${number}`)
   await sleep(dice.below(2_000 / ORDERS_PER_SECOND))
 }
