@@ -18,7 +18,6 @@ import { deferred } from '../../src/core/time/deferred.ts'
 import { sql } from '../../src/store/sql/sql.ts'
 import type { StudioOptions } from '../../src/studio/options.ts'
 import { type OnStores, studio } from '../admin/on-store.ts'
-import { install } from '../integrations/libraries/install.ts'
 import { launchChromium } from './chromium.ts'
 import { startCommand } from './command.ts'
 import { failInPrisma } from './fail-in-prisma.ts'
@@ -35,8 +34,6 @@ const handlerWith = (options: Partial<OnStores<StudioOptions>> = {}, store = nig
   studio(store, { authorize: () => 'ada', ...options })
 
 beforeAll(async () => {
-  // This blocks the process, so it must end before any lease is held.
-  install('newest')
   const postgres = await startPostgres()
   storeUrl = postgres.url
   night = await startBadNight(storeUrl)

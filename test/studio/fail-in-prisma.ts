@@ -6,7 +6,7 @@ const load = createRequire(new URL('../integrations/libraries/newest/', import.m
 
 /**
  * Leaves three sagas that have failed with an error of Prisma. The studio's example omits them, because Prisma is
- * too large for `npm ci`. Call `install('newest')` first.
+ * too large for `npm ci`. The project's global setup installs it.
  */
 export async function failInPrisma(connectionString: string): Promise<void> {
   const pool = new pg.Pool({ connectionString })
