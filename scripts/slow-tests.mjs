@@ -17,6 +17,8 @@ const LIBRARY_TESTS = readdirSync(HOLDFAST)
 const RELATED_TESTS = [
   [/^src\/(core|store|primitives|api)\//, ...LIBRARY_TESTS, 'test/system/idle'],
   [/^src\/(messaging|work|admin|migrations)\//, 'test/system/idle'],
+  [/^src\/(messaging|work|integrations\/libraries)\//, `${HOLDFAST}/api`],
+  [/^src\/api\/|^clients\/python\/src\/|^CHANGELOG\.md$/, 'test/system/upgrade/documentation'],
   [/^src\/(core\/time|primitives|messaging|work|cli\/serve)\//, 'test/system/leaks'],
   [/^src\/(store|api\/adapter)\//, `${DEVTOOLS}/race`],
   [/^src\/migrations\//, `${HOLDFAST}/store`],

@@ -1,4 +1,7 @@
-/** Once a job or a saga has been deleted, its id is free, whatever the first run has left behind. */
+/**
+ * Once a job or a saga has been deleted, its id is free, whatever the first run has left behind.
+ * @module-tag slow
+ */
 import {
   defineSagaReplies,
   type OwnTransaction,

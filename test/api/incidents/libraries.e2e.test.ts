@@ -1,4 +1,7 @@
-/** The part of the libraries' contract that covers a database that is full or read-only, or has a standby. */
+/**
+ * The part of the libraries' contract that covers a database that is full or read-only, or has a standby.
+ * @module-tag slow
+ */
 import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import type { Foreign } from '#support/foreign'

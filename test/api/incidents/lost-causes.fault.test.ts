@@ -1,4 +1,7 @@
-/** A failover loses the transaction that has started some work, or a write that a job has made through `hf`. */
+/**
+ * A failover loses the transaction that has started some work, or a write that a job has made through `hf`.
+ * @module-tag slow
+ */
 import { holdfast, type OwnTransaction, silentLog, sql } from 'holdfast'
 import { updateVersioned } from 'holdfast/lock'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'

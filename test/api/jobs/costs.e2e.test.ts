@@ -1,4 +1,7 @@
-/** What real jobs and sagas cost with default options, in counts that repeat on any machine. */
+/**
+ * What real jobs and sagas cost with default options, in counts that repeat on any machine.
+ * @module-tag slow
+ */
 
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,4 +1,7 @@
-/** The database decides between a cancellation and a point of no return. A timeout is a failure. */
+/**
+ * The database decides between a cancellation and a point of no return. A timeout is a failure.
+ * @module-tag slow
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type SagaContext, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'

@@ -1,4 +1,7 @@
-/** Work that cannot acquire a lock because the engine is down waits for it. Every caller here has a single attempt. */
+/**
+ * Work that cannot acquire a lock because the engine is down waits for it. Every caller here has a single attempt.
+ * @module-tag slow
+ */
 import { createServer } from 'node:http'
 import { type Holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'

@@ -1,4 +1,7 @@
-/** After a column's type has changed, a process that remembers the old type must store what a fresh process stores. */
+/**
+ * After a column's type has changed, a process that remembers the old type must store what a fresh process stores.
+ * @module-tag slow
+ */
 import { describe, expect, it } from 'vitest'
 import { pgbouncerServer } from '#support/pgbouncer'
 import { describeWith } from '#support/servers'

@@ -1,6 +1,7 @@
 /**
  * Each library quotes the values of a failed statement in its own way. These values must not appear in any
  * output of the process (an *exit*), such as a log.
+ * @module-tag slow
  */
 import { inspect } from 'node:util'
 import * as api from '@opentelemetry/api'

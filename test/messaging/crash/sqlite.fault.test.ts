@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { describeCrashes } from './crash-suite.ts'
 
 describeCrashes('sqlite')

@@ -1,4 +1,7 @@
-/** Counts what a backlog of short jobs costs, and checks that its fast claim obeys the limits. */
+/**
+ * Counts what a backlog of short jobs costs, and checks that its fast claim obeys the limits.
+ * @module-tag slow
+ */
 import { once } from 'node:events'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { replacementIfOlderThan } from '#support/packages/postgres-release'

@@ -1,4 +1,7 @@
-/** Runs `holdfast hunt` on tests in Python, without a server. */
+/**
+ * Runs `holdfast hunt` on tests in Python, without a server.
+ * @module-tag slow
+ */
 import { execFileSync } from 'node:child_process'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../devtools/src/hunt/search/findings/finding.ts'

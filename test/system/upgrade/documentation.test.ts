@@ -1,6 +1,7 @@
 /**
  * Runs the previous release's own tests of its README and tutorials. They run in a copy of its commit, whose
  * pages have had the changelog's upgrade steps, and whose packages are those of this checkout.
+ * @module-tag slow
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,15 +16,9 @@ import { upgraded } from './upgrade-steps.ts'
 const copy = join(CACHE, 'documentation')
 const inCopy = (path: string): string => join(copy, path)
 
-/** Like the release's own CI, a short run omits the tests with the tag `slow`: those of the checkout, Django and FastAPI. */
-const IS_SHORT = Boolean(process.env.HOLDFAST_TEST_SHORT)
-const isWanted = (file: string): boolean =>
-  !IS_SHORT || !/@module-tag +slow/.test(readFileSync(inCopy(file), 'utf8'))
-
 /** What the tutorials install. The release's own list also has its linters, which are slow to install. */
-const PYTHON_PACKAGES = IS_SHORT
-  ? 'thriftpy2'
-  : 'alembic asyncpg django fastapi gunicorn psycopg[binary] sqlalchemy[asyncio] thriftpy2 uvicorn'
+const PYTHON_PACKAGES =
+  'alembic asyncpg django fastapi gunicorn psycopg[binary] sqlalchemy[asyncio] thriftpy2 uvicorn'
 
 const OMITTED = new RegExp(
   [
@@ -50,8 +45,7 @@ beforeAll(() => {
 it.concurrent.for(Object.entries(PREVIOUS.documentationTests))(
   "passes the previous release's tests of its pages in the project %s",
   { timeout: 2 * OLD_TEST_MS },
-  async ([project, all], context) => {
-    const files = all.filter(isWanted)
+  async ([project, files], context) => {
     expect(files).not.toEqual([])
     const { code, output, report } = await runOldTests(project, files, context)
     expect(code, output).toBe(0)

@@ -1,4 +1,7 @@
-/** Tests work whose values are each within their limit, but together exceed the memory of a worker. */
+/**
+ * Tests work whose values are each within their limit, but together exceed the memory of a worker.
+ * @module-tag slow
+ */
 import { sql } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'

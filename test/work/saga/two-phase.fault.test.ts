@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { sql } from 'holdfast'
 import { failpoints } from 'holdfast/internal/testing'
 import { afterAll, afterEach, beforeAll, describe, expect, expectTypeOf, it } from 'vitest'

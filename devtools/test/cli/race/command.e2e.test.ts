@@ -1,4 +1,7 @@
-/** Tests `holdfast race FILE` end to end: loading TypeScript, reporting a race and replaying it. */
+/**
+ * Tests `holdfast race FILE` end to end: loading TypeScript, reporting a race and replaying it.
+ * @module-tag slow
+ */
 
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

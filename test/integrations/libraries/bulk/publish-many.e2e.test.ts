@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { Socket } from 'node:net'
 import { describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'

@@ -1,4 +1,7 @@
-/** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
+/**
+ * Work that cannot proceed does not delay other work. All keys of a test share one partition.
+ * @module-tag slow
+ */
 
 import { describe, expect, it, vi } from 'vitest'
 import { createOutbox, type TestRelayOptions } from '#support/message-engines'
