@@ -24,9 +24,11 @@ export function saveResult(
   }
   const before = JSON.parse(readFileSync(FILE, 'utf8'))
   const stored: Record<'bench' | 'metric', string>[] = before.rows
-  if (only !== undefined && before.servers[bench] !== server)
+  // The folder of an installed server means nothing to the readers of this file.
+  const version = server?.replace(/ from \/.*/, '')
+  if (only !== undefined && before.servers[bench] !== version)
     throw new Error(`the other metrics were measured on ${before.servers[bench]}; save without --only`)
-  const servers = { ...before.servers, [bench]: server }
+  const servers = { ...before.servers, [bench]: version }
   const isReplaced = (metric: string) => only === undefined || rows.some((row) => row.metric === metric)
   const kept = stored.filter((row) => row.bench !== bench || !isReplaced(row.metric))
   const all = [...kept, ...rows.map((row) => ({ bench, ...row }))]
