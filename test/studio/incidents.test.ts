@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { createServer } from 'node:http'
+import { outside } from 'holdfast'
 import { createStudio } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'
 import { rabbitmqBroker } from 'holdfast/rabbitmq'
@@ -183,7 +184,8 @@ it('the studio finds and releases a hung lock among 12,000 lock names that are n
       "insert into holdfast.holdfast_lock select 'invoice:' || i, 1, '[]', 0 from generate_series(1, 12000) as i",
     ),
   )
-  await createLocks(hf, { owner: 'hung-import' }).acquire('settlement')
+  // The hung holder stands for another process, so its lock must not fence the rest of this test.
+  await outside(() => createLocks(hf, { owner: 'hung-import' }).acquire('settlement'))
   const settled = createLocks(hf).withLock(
     'settlement',
     () => hf.transaction((tx) => record(tx, 'settled')),
